@@ -1,4 +1,5 @@
-"""The input of a search: calls as pure steps between the states of a model."""
+"""The input of a linearizability search. Each call is represented as a pure function from a model state to
+its possible next states."""
 
 from __future__ import annotations
 
@@ -12,8 +13,8 @@ State = Any
 """The state of a model: immutable and hashable."""
 States = tuple[State, ...]
 Step = Callable[[State], Sequence[State]]
-"""A function that returns the possible states after a call, or no states if the call's result is impossible
-in the given state."""
+"""A function that takes the state before a call, and returns the possible states after it. It returns no
+states if the call's result is impossible in the given state."""
 
 ABSENT: Final = ""
 """The value of an empty cell. ``freeze`` never returns an empty string, so this cannot clash with a real
@@ -23,10 +24,11 @@ value."""
 class Effect(NamedTuple):
     """The effect of a call on a model's state, with hints for the search.
 
-    A call of unknown outcome is ``lazy`` if it can always be moved after the next call that does not need it,
-    or left out. The search then tries it only where it is stuck. The other hints refer to the first item of a
-    state: ``gives`` is that item after the call, and ``wants`` has the items with which the call can be
-    placed. None means any.
+    ``lazy`` applies to calls of unknown outcome. It says that the call can safely be postponed until another
+    call needs its effect, or be left out. The search tries a lazy call only when it is stuck. The hints
+    ``gives`` and ``wants`` describe the first item of the state tuple. ``gives`` is the value of that item
+    after the call. ``wants`` lists the values that the item may have before the call. For both hints, None
+    means any value.
     """
 
     step: Step
@@ -47,13 +49,13 @@ class Model(Protocol):
     initial: State
 
     def prefers_unknown(self, state: State) -> bool:
-        """Returns whether the search should try calls of unknown outcome first, because probably only they
-        make progress from this state."""
+        """Returns whether the search should try calls of unknown outcome first in this state. That helps if
+        probably no other call can make progress."""
         return False
 
     def effect(self, call: Call) -> Effect:
-        """Returns the effect of a call, consistent with its recorded result. If its outcome is unknown,
-        returns the effect that it has if it was applied."""
+        """Returns the effect of a call, consistent with its recorded result. If the call's outcome is
+        unknown, returns the effect that it would have if it was applied."""
 
     def arrange(self, moves: list[Move]) -> list[Move]:
         """Prepares the moves for the search. An override may narrow the intervals in which they took effect,
@@ -61,8 +63,8 @@ class Model(Protocol):
         return moves
 
     def shown_order(self, moves: Sequence[Move]) -> Sequence[Move]:
-        """Returns the moves whose order the results of other calls reveal, in that order. Used only if no
-        revisions give the order."""
+        """Returns the moves whose order is revealed by the results of other calls, sorted in that order. It
+        is used only if revisions do not give the order."""
         return ()
 
     def show(self, state: State) -> str:
@@ -81,12 +83,14 @@ class Move:
         self.step: Final = effect.step
         self.start = call.line
         self.end: int | None = None if call.is_unknown else call.end_line
-        """The line by which the move took effect; None if the move may not have happened, so that an order
-        may omit it."""
+        """The history line by which the move had taken effect. None if the move may not have happened at all;
+        an order may then omit it."""
         self.turn: int | None = None
-        """The move's index among the moves whose order is known; None if its order is unknown."""
+        """The position of this move among the moves whose relative order is known. None if its position is
+        unknown."""
         self.rank: tuple[int, int] | None = None
-        """A sort key for trying overlapping moves; None to sort by ``end``."""
+        """A sort key that decides which of several overlapping moves the search tries first. If it is None,
+        ``end`` decides."""
 
     def __repr__(self) -> str:
         return f"<{self.call} {self.start}-{self.end}>"
@@ -99,7 +103,8 @@ class Problem(NamedTuple):
     musts: list[Move]
     mays: list[Move]
     hurries: Callable[[State], bool]
-    """See :meth:`Model.hurries`."""
+    """Returns whether the search should try calls of unknown outcome first in a state. See
+    :meth:`Model.prefers_unknown`."""
 
 
 class BadResult(ValueError):
@@ -159,8 +164,8 @@ def query_effect(is_true: Callable[[State], bool], *wants: Hashable) -> Effect:
 
 
 def change_step(change: Callable[[Any], Any], position: int | None) -> Step:
-    """Returns a step that applies ``change`` to the content of a state (content, revision). The step is
-    impossible if ``change`` returns None, or if ``position`` is not above the state's revision."""
+    """Returns a step for states of the form (content, revision). The step applies ``change`` to the content.
+    It is impossible if ``change`` returns None, or if ``position`` is not above the state's revision."""
 
     def step(state: State) -> States:
         after = change(state[0])
@@ -172,13 +177,15 @@ def change_step(change: Callable[[Any], Any], position: int | None) -> Step:
 
 
 def listing_effect(call: Call, items: Callable[[Any], Iterable[str]]) -> Effect:
-    """The effect of a query that returns the frozen ``items`` of a state's content, in any order."""
+    """Returns the effect of a query that lists a state's content in any order. ``items`` yields the expected
+    items as canonical JSON texts."""
     returned = sorted(frozen_list(call, call.result))
     return query_effect(lambda state: sorted(items(state[0])) == returned)
 
 
 def filter_effect(call: Call, keeps: Callable[[Any], bool]) -> Effect:
-    """The effect of a change that removes items from a state's content, and returns how many."""
+    """Returns the effect of a call that removes the items for which ``keeps`` is false. The call's result is
+    the number of removed items."""
     removed = None if call.is_unknown else require_int(call, call.result)
 
     def change(content: Any) -> Any:
@@ -198,9 +205,9 @@ def require_observed_writes(
     written_values: Callable[[Call], list[str]],
     observed_values: Callable[[Call], list[str]],
 ) -> None:
-    """Sets an end for each call of unknown outcome that certainly took effect, because another call returned
-    a value that only this call can have written. The two functions give the values that a call writes and the
-    values that it returned."""
+    """Finds the calls of unknown outcome that certainly took effect, and sets their ``end``. A call certainly
+    took effect if another call returned a value that no other call wrote. ``written_values`` gives the values
+    that a call writes, and ``observed_values`` gives the values that it returned."""
     writers: dict[str, list[Move]] = {}
     ends: dict[str, int] = {}
     for move in moves:
@@ -217,8 +224,8 @@ def require_observed_writes(
 
 
 def tighten(moves: Sequence[Move]) -> None:
-    """Narrows the intervals of moves whose order is known: no move starts before its predecessor starts, or
-    ends after its successor ends."""
+    """Narrows the intervals of moves whose order is known. Afterwards, no move starts before its predecessor
+    starts, and no move ends after its successor ends."""
     start = 0
     for turn, move in enumerate(moves):
         move.turn = turn

@@ -12,7 +12,8 @@ from quorate.bench.verify.checker.kinds import KINDS, OPERATIONS
 from quorate.bench.verify.checker.moves import Model, Move, Problem, State, freeze, make_problem, tighten
 
 STATES_MAX: Final = 16
-"""The maximum number of states to track when an order allows several."""
+"""The maximum number of possible states that are tracked while replaying an order for display. Further states
+are dropped."""
 
 
 class Part(NamedTuple):
@@ -21,7 +22,7 @@ class Part(NamedTuple):
     kind: str
     name: str
     key: str | None
-    """The frozen key; None: the whole object."""
+    """The key as canonical JSON text, or None if the part covers the whole object."""
     calls: list[Call]
     model: Model
 
@@ -32,8 +33,8 @@ class Part(NamedTuple):
 
 
 class Finding(NamedTuple):
-    """The verdict of a check that needs no search: of non-linearizable reads, of a watch, or of the times
-    promised by ``remaining()``."""
+    """The verdict of a check that needs no search. Such checks cover non-linearizable reads, watches, and the
+    times promised by ``remaining()``."""
 
     title: str
     judged: int
@@ -83,7 +84,8 @@ def _split_object(kind: Kind, name: str, calls: list[Call], placed: list[Call]) 
 def build_problem(part: Part) -> Problem:
     """The search problem of a part. Raises BadResult."""
     moves = part.model.arrange([Move(call, part.model.effect(call)) for call in part.calls])
-    last = {move.call: move for move in moves}.values()  # A call that waits has a move for each stage.
+    # Keep the last move of each call. A call that waits has one move for each stage.
+    last = {move.call: move for move in moves}.values()
     positioned = [(position, move) for move in last if (position := call_position(move.call)) is not None]
     in_order = [move for _, move in sorted(positioned, key=lambda one: (one[0], one[1].start))]
     tighten(in_order or part.model.shown_order(moves))

@@ -1,4 +1,4 @@
-"""The model of sorted maps, and of sorted sets, which it treats as maps without values."""
+"""The model of sorted maps and sorted sets. A sorted set is treated as a map without values."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from quorate.bench.verify.checker.moves import (
 from quorate.primitives.wire.codec import encode_key
 
 Entries = tuple[tuple[bytes, str, str], ...]
-"""(encoded key, frozen key, frozen value) of all entries, in order."""
+"""All entries in sorted order, as (encoded key, key as canonical JSON text, value as canonical JSON text)."""
 
 QUERIES: Final = {
     "first": Shape(0, 0, True),
@@ -47,7 +47,7 @@ CHANGES: Final = {
 
 
 class OrderModel(Model):
-    """A state is (entries, revision of the last change that is known)."""
+    """The model of a sorted map or set. A state is (entries, last known revision)."""
 
     initial: State = ((), 0)
 
@@ -99,8 +99,8 @@ class OrderModel(Model):
         return Effect(remove)
 
     def _append(self, call: Call) -> Effect:
-        """Returns the effect of an ``append``. The returned key must be new, and higher than every key with
-        this prefix that was returned before the call began."""
+        """Returns the effect of an ``append``. The returned key must be new. It must also be higher than the
+        keys of all earlier appends with the same prefix."""
         if call.is_unknown:  # No caller learned the key, so no other call refers to it.
             return query_effect(lambda state: True)
         prefix, key = call.args[0], call.result

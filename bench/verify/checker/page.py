@@ -176,8 +176,8 @@ def _end(call: Call) -> int | None:
 
 
 def _points(bars: Sequence[_Bar], numbers: dict[int, int]) -> dict[int, tuple[float, float]]:
-    """Returns, for each call's line in the history, the point at which to draw its effect: within its bar,
-    and after all earlier calls."""
+    """Returns the point at which to draw each call's effect, keyed by the call's line in the history. The
+    point lies within the call's bar, and to the right of the points of all earlier calls."""
     points: dict[int, tuple[float, float]] = {}
     last = 0.0
     placed = [bar for bar in bars if bar.call.line in numbers]
@@ -207,8 +207,8 @@ def _render_lane(name: str, index: int, width: float) -> str:
 
 
 def _label_widths(bars: Sequence[_Bar], width: float) -> dict[int, float]:
-    """Returns, for each call's line in the history, the width available for its label, up to the next bar in
-    its lane."""
+    """Returns the width available for each bar's label, keyed by the call's line in the history. A label may
+    extend to the next bar in its lane."""
     rooms = {}
     for bar in bars:
         later = [one.start for one in bars if one.lane == bar.lane and one.start > bar.start]

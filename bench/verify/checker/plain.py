@@ -1,5 +1,5 @@
-"""Models that execute each call on a dict and compare the result. They know no revisions and give the search
-no hints, so they suit short histories."""
+"""Simple models that execute each call on a dict and compare the result with the recorded one. They ignore
+revisions and give the search no hints, so they suit only short histories."""
 
 from __future__ import annotations
 
@@ -27,8 +27,8 @@ REFUSED: Final = object()
 
 
 class PlainModel(Model):
-    """A state is the items of a dict. ``execute`` changes the dict, and returns the result that the call
-    should have."""
+    """A model whose state is the set of items of a dict. The function ``execute`` applies a call to the dict,
+    and returns the result that the call should have."""
 
     initial: State = (frozenset(),)
 
@@ -82,7 +82,7 @@ class _Entry(NamedTuple):
 
 
 def execute_on_map(entries: dict[str, _Entry], call: Call) -> Any:
-    """Executes a call on a map whose times to live outlast the history."""
+    """Executes a call on a map. The model assumes that no entry expires during the history."""
     key = freeze(call.args[0]) if call.args else ""
     current = entries.get(key)
     match call.op, call.args:

@@ -1,11 +1,11 @@
-"""Checks the promise of ``remaining()``: no other client gets the grant before the latest time that it
-promised, unless the holder has released it.
+"""Checks the guarantee of ``remaining()``. That method promises the holder of a grant a period of time. No
+other client may get a conflicting grant during that period, unless the holder releases its grant.
 
-This applies to locks, elections, semaphores, read-write locks and members of groups. An ``expire`` may have
-``until_us``: the latest time that the grant's ``remaining()`` promised. No conflicting grant may return
-before that time, unless the holder has begun to release. So the promise holds even if the holder learns of
-its loss early. The simulator and the runs with real processes record ``until_us`` for every lost grant,
-through ``Recorder.follow``.
+This applies to locks, elections, semaphores, read-write locks and members of groups. An ``expire`` call may
+have a field ``until_us``, which is the latest time that the grant's ``remaining()`` promised. No conflicting
+grant may return before that time, unless the holder has begun to release. The promise holds even if the
+holder finds out earlier that it has lost the grant. The simulator and the runs with real processes record
+``until_us`` for every lost grant, through ``Recorder.follow``.
 """
 
 from __future__ import annotations
@@ -55,14 +55,15 @@ class _Grant:
 
 
 def check_promises(calls: Sequence[Call]) -> Iterator[Finding]:
-    """Judges each object that has an ``expire`` with ``until_us``. Raises BadResult."""
+    """Checks each object whose history has an ``expire`` call with ``until_us``, and yields the findings.
+    Raises BadResult."""
     objects: dict[tuple[str, str], list[Call]] = {}
     for call in calls:
         if call.kind in _GRANTING and call.outcome != "fail":
             objects.setdefault((call.kind, call.name), []).append(call)
     for (kind, name), object_calls in objects.items():
         promise_count = sum(call.op == "expire" and "until_us" in call.extra for call in object_calls)
-        # A deposed leader loses the time that it was promised.
+        # Skip elections in which a leader can be deposed, because that voids the time promised to it.
         if promise_count and not any(call.op in ("anoint", "demote", "evict") for call in object_calls):
             yield _judge(Finding(f"{kind} {name}", promise_count), object_calls)
 
@@ -77,7 +78,8 @@ def _judge(finding: Finding, calls: list[Call]) -> Finding:
         earlier = [one for one in earlier if one.is_held(call.line, call.start_us)]
         held = [one for one in earlier if one.is_held(line, time_us)]
         for other in _conflicting_grants(grant, held, _max_permits(call, initial_permits, resizes)):
-            if other.expiry is not None:  # Otherwise no order exists, which the search reports.
+            # Without an expiry, the history has no valid order at all, and the search reports that.
+            if other.expiry is not None:
                 reason = (
                     f"{call!r} returned {(other.until_us - time_us) / 1000:.0f} ms before the time that"
                     f" remaining() had promised for token {other.token}, whose holder had not let go"
@@ -106,7 +108,8 @@ def _grants(calls: list[Call]) -> list[_Grant]:
 
 
 def _conflicting_grants(grant: _Grant, held: list[_Grant], limit: int) -> list[_Grant]:
-    """The ``held`` grants that exclude ``grant``. ``limit``: the permits of a semaphore."""
+    """Returns the grants in ``held`` that conflict with ``grant``. For a semaphore, ``limit`` is its number
+    of permits."""
     call = grant.call
     match call.kind:
         case "group":
@@ -125,7 +128,7 @@ def _permits(call: Call) -> int:
 
 
 def _max_permits(call: Call, initial_permits: int, resizes: list[Call]) -> int:
-    """The most permits that a semaphore can have had during a call."""
+    """Returns the highest number of permits that a semaphore may have had during a call."""
     done = [one.line for one in resizes if one.outcome == "ok" and (one.end_line or 0) < call.line]
     last = max(done, default=0)
     possible = [

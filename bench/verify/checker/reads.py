@@ -1,11 +1,11 @@
 """Checks reads whose consistency level is weaker than linearizable.
 
-Such a read may return an old state. The change that wrote this state
+Such a read may return an old state. The change that wrote this state must meet these conditions:
 
-- began before the read ended;
-- is not certainly older than any change that the read's session had seen or made before;
-- for a causal read: nor than any change up to its position (``after``);
-- for a stale read: nor than any change that ended ``bound_ms`` before the read began.
+- It began before the read ended.
+- It is not certainly older than a change that the read's session had already seen or made.
+- For a causal read, it is not certainly older than a change up to the read's position (``after``).
+- For a stale read, it is not certainly older than a change that ended ``bound_ms`` before the read began.
 
 A change is certainly older than another if its revision is lower, or if it ended before the other began. A
 read is reported only if it is certainly wrong.
@@ -47,8 +47,8 @@ _BEGINNING: Final = _Change(None, ABSENT, 0, 0, 0)
 
 
 class _Floor:
-    """The oldest state that a read may return: the highest revision and the latest beginning of the changes
-    that it must include."""
+    """A lower bound on the state that a read may return. Of all changes that the read must include, it stores
+    the highest revision and the latest start."""
 
     __slots__ = ("evidence", "revision", "start")
 
@@ -63,7 +63,7 @@ class _Floor:
         self.start = max(self.start, change.start)
 
     def is_above(self, change: _Change) -> bool:
-        """Whether the change is certainly older than one that the read must include."""
+        """Whether ``change`` is certainly older than some change that the read must include."""
         if change.revision is not None and change.revision < self.revision:
             return True
         return change.end < self.start
@@ -219,8 +219,8 @@ def _judge(cell: _Cell, initial: str) -> Finding:
 
 
 def _oldest_observed(read: Call, candidates: Sequence[_Change], acknowledged: _ChangeIndex) -> _Change:
-    """Returns a lower bound on what the client has seen after this read: the lowest revision and the earliest
-    start among the changes that the read may have returned."""
+    """Returns a lower bound on the state that the client has seen after this read. The read may have returned
+    any of ``candidates``, so the bound takes their lowest revision and their earliest start."""
     if read.read == "linearizable":
         floor = acknowledged.floor_before(read.start_us)
         candidates = [change for change in candidates if not floor.is_above(change)] or candidates
@@ -252,7 +252,7 @@ def _candidates(read: Call, by_value: dict[str | None, list[_Change]]) -> list[_
 
 
 class _ChangeIndex:
-    """The changes ordered by end and by revision, to find what a read must include."""
+    """Indexes changes by end time and by revision, to find the changes that a read must include."""
 
     def __init__(self, changes: Sequence[_Change]) -> None:
         ended = sorted(

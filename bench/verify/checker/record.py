@@ -43,8 +43,8 @@ class Recorder:
     """Writes a history by passing each line, with its newline, to ``write``. ``now_us`` returns the current
     time in microseconds.
 
-    Raises ValueError for anything that :func:`parse` would refuse: an unknown operation, a second open call
-    of a process, a call after an unknown outcome, an end without a call.
+    Raises ValueError for anything that :func:`parse` would refuse: an unknown operation, a second concurrent
+    call by one process, another call by a process after an unknown outcome, or a result without a call.
     """
 
     __slots__ = ("_ended", "_followed", "_last_us", "_lives", "_now_us", "_open", "_promised_us", "_write")
@@ -82,7 +82,8 @@ class Recorder:
         self._write_event("invoke", process, call if read is None else {**call, "read": read})
 
     def ok(self, process: str, result: Any = None, *, position: int | None = None) -> None:
-        """Records a result. ``position``: the revision at which the call took effect, or that it read."""
+        """Records that a call succeeded, with its result. ``position`` is the revision at which a change took
+        effect, or the revision that a read saw."""
         returned = {"result": result}
         self._end("ok", process, returned if position is None else {**returned, "position": position})
         for grant in list(self._followed):
@@ -106,7 +107,8 @@ class Recorder:
 
     def _note_promise(self, grant: tuple[str, str, int]) -> None:
         left_us = int(self._followed[grant]() * 1_000_000)
-        # ``remaining`` was called after the last event, so this sum is no later than the time it promised.
+        # ``remaining`` was called after the last event, so adding its result to that event's time never
+        # overstates the promise.
         if left_us > 0:
             self._promised_us[grant] = max(self._promised_us.get(grant, 0), self._last_us + left_us)
         else:
@@ -114,8 +116,8 @@ class Recorder:
 
     def expire(self, kind: str, name: str, token: int, *, lets_go: bool = False) -> None:
         """Records that the grant with this token may be lost at any time from now on, because its lease was
-        not renewed. For a grant tracked by ``follow``, also records the promised time, unless ``lets_go``
-        says that its holder gives it up."""
+        not renewed. If the grant is tracked by ``follow``, the time promised for it is recorded too. Pass
+        ``lets_go`` if the holder gives up the grant voluntarily; no promise is recorded then."""
         process = self.new_process_name(f"lease {name} {token}")
         self._followed.pop((kind, name, token), None)
         until_us = self._promised_us.pop((kind, name, token), None)

@@ -1,15 +1,16 @@
 """Searches for a linearization of calls, using the algorithm of Wing and Gong (1993) with the improvements of
 Lowe (2017).
 
-A doubly linked list has the beginnings and ends of all calls that are not placed. Every call that begins
-before the first end in the list may be next. The search remembers configurations (the placed calls and the
-state) that failed. Calls of unknown outcome never end: they are placed where they help, or not at all. Of
-unknown calls with the same effect, the earliest is placed first. A configuration is no better than one with
-the same known calls and fewer unknown ones.
+The search *places* calls one by one into an order. A doubly linked list holds the beginnings and ends of all
+calls that are not yet placed. Any call that begins before the first end in the list may be placed next. A
+*configuration* is the set of placed calls plus the resulting state. The search remembers the configurations
+that failed. Calls of unknown outcome never end: they are placed where they help, or not at all. If several
+unknown calls have the same effect, the earliest is placed first. The search skips a configuration if it has
+already seen one that differs only by having fewer unknown calls.
 
-The search also places a read as soon as it fits, never overwrites a value that is still to be read and cannot
-be written again, and tries unknown calls only where it is stuck. Revisions, tokens and deliveries narrow when
-a change can have happened.
+The search has more shortcuts. It places a read as soon as the read fits. It never overwrites a value that
+must still be read and cannot be written again. It tries unknown calls only when it is stuck. Revisions,
+tokens and queue deliveries also narrow the interval in which each change can have happened.
 """
 
 from __future__ import annotations
@@ -24,15 +25,16 @@ from quorate.bench.verify.checker.moves import Move, Problem, State, freeze
 CHECK_EVERY: Final = 1024
 """The number of steps between reads of the clock."""
 CONFIGURATION_BYTES: Final = 350
-"""The bytes that a remembered configuration uses, not counting its state and its set of unknown calls."""
+"""The memory in bytes that one remembered configuration uses, not counting its state and its set of unknown
+calls."""
 
 
 class SearchResult(NamedTuple):
     """The result of a search."""
 
     order: list[Move]
-    """The order found: all moves of known outcome, plus those of unknown outcome that took effect. If there
-    is no complete order, the longest partial one."""
+    """The order that was found. It holds all moves of known outcome, plus the moves of unknown outcome that
+    took effect. If there is no complete order, this is the longest partial order."""
     blocked: Move | None
     """The move that cannot follow ``order``; None if ``order`` is complete."""
     undecided: str | None
@@ -43,8 +45,8 @@ class SearchResult(NamedTuple):
 
 
 class _MoveGroup:
-    """Moves of unknown outcome with the same effect, sorted by start. ``low`` is the group's first bit in the
-    bit set of used moves."""
+    """A group of moves of unknown outcome that have the same effect, sorted by start. The search tracks used
+    moves in a bit set, and ``low`` is the position of this group's first bit."""
 
     __slots__ = ("gives", "is_lazy", "low", "mask", "moves", "wants")
 
@@ -79,8 +81,8 @@ class _Unknowns:
                 self._giving.setdefault(move_group.gives, []).append(move_group)
 
     def choices(self, illegal: Sequence[Move], used: int, before: int) -> Iterator[tuple[Move, int]]:
-        """Yields the moves of unknown outcome that began before line ``before`` and may make one of the
-        ``illegal`` moves possible. Each comes with its bit for the set ``used``."""
+        """Yields the moves of unknown outcome that are worth trying, each with its bit for the set ``used``.
+        Such a move began before line ``before``, and may make one of the ``illegal`` moves possible."""
         for group in (*self._eager, *self._enabling_groups(illegal)):
             index = (used & group.mask).bit_count()
             if index < len(group.moves) and group.moves[index].start < before:
@@ -127,8 +129,8 @@ class _EventList:
         return ((move.end or 0) if node & 1 else move.start, node & 1, node)
 
     def candidates(self) -> tuple[list[int], Move | None]:
-        """Returns the indexes of the moves that may be placed next, and the move with the earliest end, which
-        rules out every move that starts later."""
+        """Returns the indexes of the moves that may be placed next. Also returns the unplaced move that ends
+        first; no move that starts after its end can be next."""
         following = self._next
         indexes: list[int] = []
         node = following[self._head]
@@ -146,7 +148,7 @@ class _EventList:
         return move.rank or (move.end or 0, 0)
 
     def lift(self, index: int) -> None:
-        """Removes a placed move."""
+        """Unlinks a move from the list, because it has been placed."""
         following, last = self._next, self._last
         for node in (2 * index, 2 * index + 1):
             following[last[node]] = following[node]
@@ -161,8 +163,8 @@ class _EventList:
 
 
 class _Needs:
-    """Counts the values (first items of a state) that the remaining moves need, and the moves that can still
-    produce each value.
+    """Counts how many of the remaining moves need each value, and how many can still produce it. A *value*
+    here is the first item of a state.
 
     An order cannot succeed if it overwrites a needed value and no move can restore it.
     """
@@ -178,7 +180,8 @@ class _Needs:
                 self.count(move, 1)
 
     def count(self, move: Move, delta: int) -> None:
-        """Adds a remaining move (1) or removes it (-1)."""
+        """Updates the counts for a move. ``delta`` is 1 to add the move to the remaining moves, and -1 to
+        remove it."""
         effect = move.effect
         if effect.gives is not None:
             self._givers[effect.gives] = self._givers.get(effect.gives, 0) + delta
@@ -221,7 +224,7 @@ class Search:
         self._seen: Final[dict[tuple[int, int, State], int | list[int]]] = {}
         self._bytes = 0
         self._turn = 0
-        """The number of placed moves whose order is known."""
+        """The number of placed moves that have a ``turn``, which is a known position in the order."""
         self._placed: list[Move] = []
         self._lifted: list[int] = []
         self._best = SearchResult([], None, None, problem.initial, 0)
@@ -265,8 +268,9 @@ class Search:
         return SearchResult(self._placed, None, None, frames[-1].state, len(self._seen))
 
     def _options(self, state: State, used: int) -> Iterator[tuple[Move, int, int, State]]:
-        """Yields each move that may be next, with its index (-1 if its outcome is unknown), its bit for the
-        set ``used`` (0 if its outcome is known), and the state after it."""
+        """Yields a tuple (move, index, bit, next state) for each move that may be placed next. A move of
+        unknown outcome has the index -1, and ``bit`` is its bit in the set ``used``. For a move of known
+        outcome, ``bit`` is 0."""
         indexes, first = self._lines.candidates()
         moves = self._lines.moves
         illegal = []
@@ -306,8 +310,8 @@ class Search:
                     yield move, -1, bit, after
 
     def _is_new(self, low: int, mask: int, used: int, state: State) -> bool:
-        """Records the configuration, and returns whether it is new. It is not new if it was seen before with
-        the same unknown calls, or a subset of them."""
+        """Records the configuration, and returns whether it is new. It does not count as new if the search
+        has already reached it with a subset of its unknown calls."""
         key = (low, mask, state)
         known = self._seen.get(key)
         if known is None:

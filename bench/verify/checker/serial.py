@@ -1,8 +1,8 @@
-"""Checks strict serializability across keys, for calls that know the versions which they read and wrote.
+"""Checks strict serializability across keys. It needs calls that report which versions they read and wrote.
 
-The versions order the calls on each key: a write, its readers, the next write. Real time puts a call before
-each one that began after its end. One serial order explains all results exactly if these orders together have
-no cycle, so the check needs no search.
+On each key, the versions give an order: a write comes first, then its readers, then the next write. Real time
+gives another order: a call precedes every call that began after it ended. A serial order exists if and only
+if these orders together have no cycle, so the check needs no search.
 """
 
 from __future__ import annotations
@@ -16,12 +16,13 @@ from itertools import pairwise
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """A call that took effect. A key's versions only grow, and may have gaps."""
+    """A call that took effect, with the key versions that it accessed. A key's versions only increase, and
+    may have gaps."""
 
     label: str
     begun_ms: int
     ended_ms: int | None
-    """None: the caller got no answer."""
+    """When the call ended, or None if the caller got no answer."""
     reads: Mapping[str, int]
     """The version of each key that the call read but did not write."""
     writes: Mapping[str, int]
@@ -37,7 +38,9 @@ points keeps the number of edges linear."""
 
 
 def _bounds(call: Access) -> Iterator[tuple[_Point, _Point | None]]:
-    """The points between which a call took effect. Calls that meet in one millisecond are concurrent."""
+    """Yields pairs of points between which a call took effect: one pair for real time, and one for each key
+    that it accessed. If one call ends in the millisecond in which another begins, they count as
+    concurrent."""
     yield (None, call.begun_ms, 0), None if call.ended_ms is None else (None, call.ended_ms, 1)
     for key, version in call.writes.items():
         yield (key, version, 0), (key, version, 1)
@@ -46,7 +49,7 @@ def _bounds(call: Access) -> Iterator[tuple[_Point, _Point | None]]:
 
 
 def find_serial_violation(calls: Sequence[Access]) -> str | None:
-    """Says why no serial order explains the calls; None if one does."""
+    """Returns an explanation if no serial order fits the calls, or None if such an order exists."""
     writers: dict[tuple[str, int], Access] = {}
     orders: defaultdict[str | None, set[_Point]] = defaultdict(set)
     graph: TopologicalSorter[int | _Point] = TopologicalSorter()

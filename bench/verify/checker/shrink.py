@@ -1,7 +1,7 @@
 """Finds the first result that makes a history non-linearizable.
 
-If a history is linearizable, so is each prefix of it, with the open calls treated as calls of unknown
-outcome. So the first wrong result is found by bisection.
+Every prefix of a linearizable history is linearizable too, if the calls that are still open count as calls of
+unknown outcome. So bisection can find the first wrong result.
 """
 
 from __future__ import annotations
@@ -43,8 +43,8 @@ def without_outcome(call: Call) -> Call:
 
 
 def find_first_wrong(part: Part, judge: Callable[[Part], SearchResult]) -> tuple[Call, SearchResult] | None:
-    """Returns the first call whose result makes the part non-linearizable, and the search result for the
-    history before that result.
+    """Returns the first call whose result makes the part non-linearizable. Also returns the search result for
+    the history up to just before that call ended.
 
     ``part`` must be non-linearizable. Returns None if a search reached its limits.
     """

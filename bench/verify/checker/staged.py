@@ -1,9 +1,11 @@
-"""Plain models of calls that wait or hold something. They suit short histories.
+"""Simple models for calls that wait or that acquire something. They suit only short histories.
 
-A call that waits takes effect in two stages, both between its beginning and its end: it arrives, and it is
-served. A call of unknown outcome may stop before any stage, and be withdrawn or lose its session.
+A call that waits takes effect in two stages, both between its beginning and its end. First it arrives, and
+later it is served. A call of unknown outcome may stop before either stage, because it is withdrawn or loses
+its session.
 
-Other calls can see a call wait, so record its failure as ``info``, never as ``fail``.
+A waiting call is visible to other calls, so it has an effect even if it fails. Record such a failure as
+``info``, never as ``fail``.
 """
 
 from __future__ import annotations
@@ -22,7 +24,8 @@ _ENDED: Final = 3
 
 
 class StagedModel(Model):
-    """A state is the JSON of the object's fields, and the next stage of each call in progress."""
+    """The base class of staged models. A state is a pair: the object's fields as JSON, and the next stage of
+    each call in progress."""
 
     EMPTY: ClassVar[dict[str, Any]]
     """The fields of a new object."""
@@ -91,7 +94,8 @@ def _matches_expected(expected: Any, result: Any) -> bool:
 
 
 def token_of(call: Call) -> int:
-    """The token that a call returned. If it returned none, a negative number that no other call has."""
+    """Returns the token that a call was granted. If the call returned no token, returns a unique negative
+    number as a placeholder."""
     if call.is_unknown or call.result is None:
         return -call.line
     return require_int(
@@ -100,6 +104,6 @@ def token_of(call: Call) -> int:
 
 
 def expected_token(token: int) -> Any:
-    """Returns the value that a query must report for a result of :func:`token_of`: the token itself, or ANY
-    if it is unknown."""
+    """Returns the value that a query must report for ``token``, which comes from :func:`token_of`. That is
+    the token itself, or ANY if the token is only a placeholder."""
     return token if token > 0 else ANY

@@ -1,9 +1,10 @@
 """Checks that each watch delivered every change once, in order and without a gap.
 
-A watch is the calls ``open`` and ``next`` of one process, or of several with the same ``watch``. Between its
-first and last event of a partition it must deliver everything that happened there: every event that another
-watch delivered, and every change whose revision its caller knows. One event may be missing for each ``next``
-of unknown outcome: it may have been delivered and not recorded.
+A watch consists of the ``open`` and ``next`` calls of one process, or of several processes with the same
+``watch`` field. Between its first and last event in a partition, a watch must deliver everything that
+happened in that partition. That includes every event that another watch delivered, and every change whose
+revision is known. Each ``next`` of unknown outcome excuses one missing event, because that event may have
+been delivered but not recorded.
 
 Watches of maps, sets and registers can be recorded:
 
@@ -15,10 +16,10 @@ Watches of maps, sets and registers can be recorded:
 - After a ``next`` that ended with ``info`` or did not end, the watch may continue in a new process with the
   same ``watch``. A ``next`` that ended with ``fail`` took no event.
 
-A watch with ``after`` must also deliver everything between that revision and its first event. A missing key
-without any event is noticed only if all keys are in one partition. Each ``put`` and ``removed`` needs a call
-of its own that can have caused it (``makers.py``), and a ``removed`` or ``expired`` key must have been put
-before.
+A watch with ``after`` must also deliver everything between that revision and its first event. If no watch
+delivered any event for a key, the checker notices its missing events only if all keys are in one partition.
+Each ``put`` or ``removed`` event must be matched to a different call that can have caused it (``makers.py``).
+A ``removed`` or ``expired`` key must have been put before.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ from quorate.bench.verify.checker.objects import Finding, call_position
 
 WATCHED: Final = ("map", "set", "register")
 KEYED: Final = {*CONTENT_EVENTS, *REMOVAL_EVENTS}
-"""Kinds of events of one key."""
+"""The kinds of events that concern a single key."""
 
 
 _EventKey = tuple[int, int, str]
@@ -62,7 +63,7 @@ class _Watch:
             require_int(open_call, open_call.args[1], "after") if open_call.args[1:] else None
         )
         self.key: Final = freeze(open_call.extra["key"]) if "key" in open_call.extra else None
-        """The frozen key, if only one is watched."""
+        """The watched key as canonical JSON text, or None if the watch covers all keys."""
         self.is_pinned: Final = open_call.extra.get("pinned") is True
         self.delivered: list[Event] = []
         """All delivered events, except those of the initial listing."""
@@ -71,7 +72,8 @@ class _Watch:
         self.reached: dict[int, int] = {}
         """For each partition, the revision up to which the watch claims to have delivered everything."""
         self.losses: list[int] = []
-        """For each event that may be missing from the record, how many of ``delivered`` came before it."""
+        """The positions in ``delivered`` at which an event may be missing from the record. There is one for
+        each ``next`` call of unknown outcome."""
 
     def title(self) -> str:
         return f"watch {self.name} of {self.object_kind} {self.object}"
@@ -132,15 +134,15 @@ def _record_event(watch: _Watch, event: Event) -> None:
 
 
 class _Facts:
-    """Everything known of a watched object, from its watches and its writers."""
+    """Everything that is known about a watched object from its watches and its writers."""
 
     def __init__(self, watches: Sequence[_Watch], calls: Sequence[Call]) -> None:
         self.partitions: Final[dict[str, int]] = {}
         self.deliveries: Final[dict[tuple[int, int, str], Event]] = {}
-        """By partition, revision and key, the event as first delivered."""
+        """The first recorded delivery of each event, keyed by partition, revision and key."""
         self._first_delivery_lines: Final[dict[int, int]] = {}
-        """For each event in ``deliveries``, keyed by the line of its call: the earliest line at which any
-        watch received the event."""
+        """The earliest history line at which any watch received each event. The key is ``event.call.line`` of
+        the event in ``deliveries``."""
         for watch in watches:
             for event in watch.events:
                 first = self.deliveries.setdefault((event.partition, *event.place), event)
@@ -196,8 +198,8 @@ class _Facts:
     def _check_order(
         self, watch: _Watch, event: Event, before: Event | None, seen: set[tuple[int, int, str]]
     ) -> None:
-        """Checks that an event is no duplicate, and comes after the watch's beginning and the event
-        ``before``."""
+        """Checks that an event is not a duplicate. It must also come after the watch's start revision, and
+        after the previous event ``before``."""
         if watch.key is not None and event.kind in KEYED and event.key != watch.key:
             raise _Violation(f"got {event}, but watches {watch.key} alone", event.call)
         if (event.partition, *event.place) in seen:
@@ -210,7 +212,8 @@ class _Facts:
             raise _Violation(f"got {event} after {before}", event.call, before.call)
 
     def _check_content(self, event: Event) -> None:
-        """Checks that an event agrees with other watches, and with a call that had begun by then."""
+        """Checks that other watches saw the same event, and that a call which can have caused it began before
+        it was delivered."""
         other = self.deliveries[event.partition, *event.place]
         if (other.kind, other.value) != (event.kind, event.value):
             raise _Violation(f"got {event}, but another watch got {other}", event.call, other.call)
@@ -240,7 +243,8 @@ class _Facts:
         return False
 
     def _check_gaps(self, watch: _Watch, seen: set[tuple[int, int, str]]) -> None:
-        """Checks that no event is missing, except those that may be missing from the record."""
+        """Checks that the watch missed no event. Events that a ``next`` of unknown outcome may have taken are
+        excused."""
         first: dict[int, int] = {}
         for event in watch.events:
             first.setdefault(event.partition, event.revision)
@@ -272,8 +276,8 @@ class _Facts:
 
 
 def _only_partition(watches: Sequence[_Watch]) -> int | None:
-    """The only partition, if the object is known to have one: a watch says that it is pinned, or no event
-    names a partition."""
+    """Returns the object's partition if it is known to have only one, and otherwise None. It has only one if
+    a watch says that it is pinned, or if no event names a partition."""
     partitions = {event.partition for watch in watches for event in watch.delivered}
     is_single = any(watch.is_pinned for watch in watches) or not any(
         "partition" in event.call.result for watch in watches for event in watch.delivered
@@ -282,9 +286,9 @@ def _only_partition(watches: Sequence[_Watch]) -> int | None:
 
 
 def _find_gap(watch: _Watch, missing: Iterable[_EventKey]) -> _EventKey | None:
-    """Returns the first missing event that has no excuse, or None. Each ``next`` of unknown outcome excuses
-    one missing event between the events delivered before and after that call. If several qualify, it excuses
-    the one that must come first."""
+    """Returns the first missing event that cannot be excused, or None. A ``next`` call of unknown outcome may
+    have taken one event, so each such call excuses one missing event that fits at its position. If several
+    missing events fit, the call excuses the one that had to be delivered first."""
     waiting = (
         sorted((*_delivery_bounds(watch, event_key), event_key) for event_key in missing)
         if watch.losses

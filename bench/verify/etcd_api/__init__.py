@@ -1,2 +1,2 @@
-"""Compares Quorate's etcd API with a real etcd: with single requests, and with trials of large data, high
-concurrency and outages."""
+"""Compares Quorate's etcd API with a real etcd. It sends single requests, and runs *trials*: scenarios with
+large data, high concurrency or outages."""

@@ -1,4 +1,5 @@
-"""Corner-case requests for a new server, which an implementation can easily answer wrongly."""
+"""Corner-case requests that an implementation of the etcd API can easily get wrong. They must be sent to a
+new server."""
 
 from __future__ import annotations
 

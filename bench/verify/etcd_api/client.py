@@ -1,4 +1,4 @@
-"""A plain client of etcd's gRPC interface: it has no threads, and retries nothing."""
+"""A minimal client for etcd's gRPC interface. It uses no threads, and never retries."""
 
 from __future__ import annotations
 
@@ -181,8 +181,8 @@ class Stream:
     def messages(
         self, silent_s: float = math.inf, when_silent: Callable[[], object] | None = None
     ) -> Iterator[bytes]:
-        """The messages of the server, until the call ends. Whenever none comes for ``silent_s`` seconds,
-        ``when_silent`` is called."""
+        """Yields the server's messages until the call ends. Calls ``when_silent`` whenever no message has
+        arrived for ``silent_s`` seconds."""
         while True:
             yield from self.drain_messages()
             if self.has_ended:

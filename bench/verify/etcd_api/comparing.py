@@ -1,5 +1,5 @@
-"""Sends the same requests to two servers, and compares all fields of their answers that have a defined
-value."""
+"""Sends the same requests to two servers, and compares their answers. Fields that naturally differ between
+clusters are ignored."""
 
 from __future__ import annotations
 
@@ -34,7 +34,8 @@ class Difference(NamedTuple):
 
 
 def strip_undefined(message: Any) -> Any:
-    """Returns an answer without its empty fields and the header fields that differ between clusters."""
+    """Returns a copy of an answer without empty fields, and without the header fields that differ between
+    clusters."""
     if isinstance(message, dict):
         return {
             name: strip_undefined(value)
@@ -74,8 +75,8 @@ def ask(server: EtcdConnection, request: Request) -> Any:
 
 
 def watch(server: EtcdConnection, request: Fields, revision: int) -> Any:
-    """Runs a watch up to ``revision``, and returns its events and how it ended. Servers ignore progress
-    requests while a watch is catching up, so this sends one whenever the stream is silent."""
+    """Runs a watch up to ``revision``, and returns its events and how it ended. It sends a progress request
+    whenever the stream is silent, because servers ignore such requests while a watch is catching up."""
     stream = server.begin(WATCH)
     stream.send(encode("WatchRequest", {"create_request": request}))
     events: list[Any] = []
@@ -106,7 +107,8 @@ def converse(server: EtcdConnection, steps: Iterable[tuple[Fields, int]]) -> Any
         last = request
         stream.send(encode("WatchRequest", request))
         incoming = (strip_undefined(fields_of("WatchResponse", answer)) for answer in answers)
-        if "progress_request" not in request:  # A slow server also answers the repeated requests.
+        # Drop progress responses here, because a slow server also answers the repeated progress requests.
+        if "progress_request" not in request:
             incoming = (one for one in incoming if one.get("watch_id") != -1 or one.get("canceled"))
         responses += islice(incoming, count)
     return responses
@@ -122,14 +124,16 @@ class Exchange(NamedTuple):
 
 
 def answer_of(server: EtcdConnection, request: Request, revision: int) -> Any:
-    """A server's answer to any of the requests that :func:`conversation` makes."""
+    """Sends a request to the server, and returns its normalized answer. It handles every kind of request that
+    :func:`conversation` makes."""
     if request.name == "Watch":
         return watch(server, request.message, revision)
     return converse(server, dialogue(revision)) if request.name == DIALOGUE else ask(server, request)
 
 
 def conversation(server: EtcdConnection, seed: int, count: int) -> Iterator[Exchange]:
-    """Sends a new server all corner cases, and then ``count`` random requests."""
+    """Sends all corner cases to a new server, followed by ``count`` random requests. Yields each request with
+    its answer."""
     requests = Requests(seed)
     oldest = 1
 

@@ -21,7 +21,8 @@ def _tally(outcomes: Iterable[Any]) -> list[tuple[str, int]]:
 
 
 def watches_of_one_stream(scene: Scene) -> Observations:
-    """Each watch of a stream continues after large events, and after other watches are cancelled."""
+    """Checks that every watch on a stream keeps working after large events, and after other watches are
+    cancelled."""
     count = scene.pick("watches", 10, 20, 50)
     puts, size = scene.pick("puts and bytes", (1, 1_200_000), (4, 1_200_000), (30, 200_000), (200, 20_000))
     watches = Watches(scene)
@@ -36,7 +37,7 @@ def watches_of_one_stream(scene: Scene) -> Observations:
 
 
 def watches_that_catch_up(scene: Scene) -> Observations:
-    """Many watches begin in the past, on several streams, while keys keep changing."""
+    """Many watches start at past revisions, on several streams, while the keys keep changing."""
     count, size = scene.pick("changes and bytes", (30, 2000), (60, 30_000), (1100, 8))
     puts = [scene.begin("Put", key=scene.key(0), value=bytes(size)) for _ in range(count)]
     revisions = sorted(put.answer().header.revision for put in puts)
@@ -109,7 +110,8 @@ def large_calls_at_once(scene: Scene) -> Observations:
 
 
 def renewals_at_once(scene: Scene) -> Observations:
-    """Thousands of renewals on one stream are answered in order, and need few entries of the log."""
+    """Checks that thousands of lease renewals on one stream are answered in order, and that they create few
+    Raft log entries."""
     count, renewals = scene.pick("leases and renewals", (30, 300), (257, 2000), (600, 4000))
     ttls = {scene.random.getrandbits(62) + 1: 600 + number for number in range(count)}
     grants = [scene.begin("LeaseGrant", ID=lease, TTL=ttl) for lease, ttl in ttls.items()]
@@ -131,7 +133,7 @@ def waiters_of_one_lock(scene: Scene) -> Observations:
     waiting = [scene.begin("Lock", name=scene.key(0), lease=lease) for lease in leases]
     holders: list[int] = []
     while waiting and scene.until(lambda: any(call.stream.has_ended for call in waiting)):
-        # This round trip gives a second holder, if there is one, time to appear.
+        # If the lock was wrongly granted twice, this round trip gives the second answer time to arrive.
         scene.do("Range", **scene.all)
         served = [call for call in waiting if call.stream.has_ended]
         holders.append(len(served))

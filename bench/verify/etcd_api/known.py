@@ -21,13 +21,13 @@ class KnownDifference(NamedTuple):
     """A documented difference."""
 
     row: str
-    """The first cell of the table row that documents the difference, under "Limits" or "What differs from
-    etcd"."""
+    """Identifies the table row in ``docs/use/etcd.md`` that documents the difference, by the text of its
+    first cell. The row is under "Limits" or "What differs from etcd"."""
     trial: str
     name: str
     """The name of the trial's observation that differs."""
     instead: Callable[[Mismatch], bool]
-    """Whether Quorate's answer is the one that the row describes."""
+    """A predicate that tells whether Quorate's answer is the answer that the row describes."""
 
 
 KNOWN: Final = (
@@ -65,7 +65,7 @@ def find_documented_row(mismatch: Mismatch) -> str | None:
 
 
 def row_of_request(name: str, expected: Any, actual: Any) -> str | None:
-    """Returns the row of ``docs/use/etcd.md`` that documents why the answers to a random request differ, or
-    None."""
+    """Returns the row of ``docs/use/etcd.md`` that explains why the two systems answered a random request
+    differently. Returns None if the difference is not documented."""
     is_known = name == "Txn" and expected in _RANGE_ERRORS and actual in _PUT_ERRORS
     return "a transaction with two errors" if is_known else None

@@ -19,7 +19,7 @@ _MASKED: Final = 0x80
 
 
 def grpc_health(scene: Scene, service: bytes = b"") -> list[Any]:
-    """Status and answer of gRPC's own health check."""
+    """Calls gRPC's standard health check, and returns the status code and the answer."""
     request = b"\x0a%c%b" % (len(service), service) if service else b""
     status, _, answer = scene.client.call("/grpc.health.v1.Health/Check", request)
     return [status, answer]
@@ -36,7 +36,7 @@ def _to_base64(key: bytes) -> str:
 
 
 def health_checks(scene: Scene) -> Observations:
-    """The requests of health probes to a healthy member."""
+    """Sends the usual health probes to a healthy member."""
     yield "gRPC", grpc_health(scene)
     yield "gRPC, unknown service", grpc_health(scene, b"nothing")
     stream = scene.client.begin("/grpc.health.v1.Health/Watch")
@@ -51,7 +51,7 @@ def health_checks(scene: Scene) -> Observations:
 
 
 def alarms(scene: Scene) -> Observations:
-    """An operator sets the alarm for a lack of space, and disarms it."""
+    """An operator raises the NOSPACE alarm, and later disarms it."""
     member, lease = scene.do("Status").header.member_id, scene.grant(600)
     scene.fill(3)
 

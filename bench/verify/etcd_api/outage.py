@@ -1,4 +1,5 @@
-"""Trials of outages, with three members. The client stays at one member, which keeps running."""
+"""Trials of outages in a cluster of three members. The client stays connected to one member, and that member
+keeps running."""
 
 from __future__ import annotations
 
@@ -14,7 +15,7 @@ from quorate.shards.frontends.etcd.wire.messages import decode, encode
 
 _NEEDS_LEADER: Final = {"hasleader": "true"}
 _TTL_S: Final = 7
-"""A lease TTL that is shorter than the time for which the trial keeps a majority down."""
+"""A lease TTL that is shorter than the outage in ``majority_away``."""
 _LOCAL_TIMEOUT_S: Final = 3.0
 """The timeout for requests that a member can answer without a leader."""
 
@@ -29,7 +30,7 @@ def _create(scene: Scene, number: int) -> int:
 
 
 def _renew(scene: Scene, lease: int) -> list[tuple[int, int]]:
-    """Renews as etcd's clients do: on a new stream whenever one fails."""
+    """Renews a lease as etcd's clients do, retrying on a new stream whenever a stream fails."""
     answers: list[tuple[int, int]] = []
 
     def is_answered() -> bool:
@@ -55,7 +56,7 @@ def _keys_at(scene: Scene, address: str) -> Any:
 
 
 def majority_away(scene: Scene, system: System) -> Observations:
-    """The other two members are frozen or killed for longer than leases last, and come back."""
+    """The other two members are frozen or killed for longer than the lease TTL, and then come back."""
     stop_signal = signal.Signals[scene.pick("signal", "SIGSTOP", "SIGKILL")]
     others = [address for address in system.addresses if address != scene.address]
     patient, strict, renewals = Watches(scene), Watches(scene, _NEEDS_LEADER), Renewals(scene, _NEEDS_LEADER)
@@ -118,7 +119,7 @@ def _without_leader(scene: Scene, late: Watches, revision: int) -> Observations:
 
 
 def leader_killed(scene: Scene, system: System) -> Observations:
-    """The leader is killed, and not restarted, while a client of another member watches keys and renews
+    """The leader is killed and not restarted. Meanwhile a client of another member watches keys and renews
     leases."""
     watches = Watches(scene)
     watches.add(scene.all)

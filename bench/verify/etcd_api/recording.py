@@ -1,4 +1,4 @@
-"""Saves etcd's answers, so that a node can be compared with them on hosts without etcd."""
+"""Saves etcd's answers to a file, so that Quorate can be compared with them on hosts that have no etcd."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from quorate.bench.verify.etcd_api.trials import Result
 
 
 class Recording(NamedTuple):
-    """The requests and answers exchanged with a new server, and the results of the trials at their smallest
-    sizes."""
+    """What a new etcd server answered: the single requests with their answers, and the results of the trials
+    at their smallest sizes."""
 
     seed: int
     exchanges: list[Exchange]

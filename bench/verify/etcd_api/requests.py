@@ -1,4 +1,4 @@
-"""Random requests to the etcd API. They use few keys, so that they interact."""
+"""Random requests to the etcd API. They use only a few keys, so that the requests affect each other."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Request(NamedTuple):
 
     path: str
     name: str
-    """The name of its message, without ``Request``."""
+    """The name of the request's protobuf message, without the suffix ``Request``."""
     message: Fields
 
     def encode(self) -> bytes:
@@ -45,7 +45,7 @@ class Request(NamedTuple):
 
 
 class Requests:
-    """Random requests. They depend on the seed and on :attr:`revision` only."""
+    """A generator of random requests. Its output depends only on the seed and on :attr:`revision`."""
 
     def __init__(self, seed: int) -> None:
         self._random: Final = Random(seed)

@@ -1,4 +1,5 @@
-"""The tools of a trial: a connection, its own keys, and summaries of answers that can be compared."""
+"""Helpers for writing a trial. They give the trial a connection and its own keys, and turn answers into
+summaries that can be compared."""
 
 from __future__ import annotations
 
@@ -14,7 +15,8 @@ from quorate.bench.verify.etcd_api.client import EtcdConnection, Stream
 from quorate.shards.frontends.etcd.wire.messages import Fields, Message, decode, encode
 
 Observations = Iterator[tuple[str, Any]]
-"""A trial's named observations. The values depend neither on timing nor on the system."""
+"""The observations that a trial yields, as pairs of name and value. The values must not depend on timing or
+on which system answers."""
 Metadata = Mapping[str, str] | None
 PATIENCE_S: Final = 30.0
 """The timeout for an expected response from a server. It allows for a busy host."""
@@ -40,7 +42,7 @@ _T = TypeVar("_T")
 
 
 class Refused(Exception):
-    """A call has failed. The arguments are gRPC's status and text."""
+    """Raised when a gRPC call fails. The arguments are the gRPC status code and the error text."""
 
 
 class Call:
@@ -74,11 +76,11 @@ def step(kind: str, **fields: Any) -> Fields:
 
 
 class Scene:
-    """The context of one trial against one member. Summaries count revisions from the beginning of the trial,
-    so that a difference in one trial does not affect the next."""
+    """The context in which one trial runs against one member. In summaries, revisions are counted from the
+    start of the trial, so that a difference in one trial does not affect the next."""
 
     def __init__(self, client: EtcdConnection, address: str, name: str, seed: int, *, is_short: bool) -> None:
-        """``is_short``: :meth:`pick` takes the cheapest choice."""
+        """If ``is_short`` is true, :meth:`pick` always takes the cheapest choice."""
         self.client: Final = client
         self.address: Final = address
         self.random: Final = Random(f"{seed} {name}")
@@ -97,8 +99,8 @@ class Scene:
 
     def pick(self, what: str, *choices: _T) -> _T:
         """Picks one of ``choices`` by the seed, and records it for the report. Half of all seeds get the
-        first choice, which is the cheapest. The other choices take turns, so that a few consecutive seeds
-        cover all."""
+        first choice, which is the cheapest. The other seeds cycle through the remaining choices, so that a
+        few consecutive seeds cover every choice."""
         turns = [*choices[:1] * (len(choices) - 1), *choices[1:]]
         cycle, turn = divmod(self._seed, len(turns))
         Random(f"{cycle} {self._prefix!r} {what}").shuffle(turns)
@@ -106,7 +108,7 @@ class Scene:
         return choice
 
     def key(self, number: int) -> bytes:
-        """One of the trial's keys. They are in the order of their numbers."""
+        """Returns the trial's key with the given number. Keys sort in the order of their numbers."""
         return b"%b/%06d" % (self._prefix, number)
 
     def keys(self, first: int, end: int) -> Fields:
@@ -125,7 +127,8 @@ class Scene:
         return Call(self.client.begin(PATHS[method], metadata), method, fields)
 
     def do(self, method: str, /, **fields: Any) -> Message:
-        """Makes a call that the trial depends on. Raises Refused."""
+        """Makes a call that must succeed for the trial to continue, and returns its answer. Raises
+        Refused."""
         return self.begin(method, **fields).answer()
 
     def observe(self, method: str, metadata: Metadata = None, /, **fields: Any) -> Any:
@@ -133,8 +136,9 @@ class Scene:
         return self.outcome(self.begin(method, metadata, **fields))
 
     def outcome(self, call: Call, *, is_racing: bool = False) -> Any:
-        """The summary of a call's answer, or status and text of its refusal. ``is_racing``: other calls
-        change the revision meanwhile, so the header is left out."""
+        """Waits for a call, and returns the summary of its answer. If the call fails, returns [status, error
+        text] instead. Pass ``is_racing`` if other calls change the revision meanwhile; the summary then omits
+        the header."""
         try:
             summary = self.summary(call.answer())
         except Refused as refusal:
@@ -144,7 +148,7 @@ class Scene:
         return summary
 
     def verdict(self, method: str, metadata: Metadata = None, /, **fields: Any) -> Any:
-        """Makes a call. Returns "answered", or status and text of its refusal."""
+        """Makes a call. Returns "answered" if it succeeds, and [status, error text] if it fails."""
         outcome = self.observe(method, metadata, **fields)
         return outcome if isinstance(outcome, list) else "answered"
 
@@ -163,7 +167,8 @@ class Scene:
         return lease
 
     def http(self, path: str, body: Any = None, headers: Metadata = None) -> tuple[int, Any]:
-        """Status and JSON of the answer to a GET, or to a POST of ``body``."""
+        """Sends a GET request, or a POST request if ``body`` is given. Returns the HTTP status and the
+        decoded JSON response."""
         link = http.client.HTTPConnection(self.address, timeout=PATIENCE_S)
         try:
             method, data = ("GET", None) if body is None else ("POST", json.dumps(body))
@@ -183,7 +188,7 @@ class Scene:
         return True
 
     def eventually(self, holds: Callable[[], object]) -> bool:
-        """Repeats a check until it holds. Returns False if it does not within :data:`PATIENCE_S`."""
+        """Repeats a check until it passes. Returns False if it has not passed within :data:`PATIENCE_S`."""
         deadline = time.monotonic() + PATIENCE_S
         while not holds():
             if time.monotonic() > deadline:
@@ -194,8 +199,8 @@ class Scene:
     # --- Summaries ------------------------------------------------------------------------------------
 
     def relative(self, revision: int) -> int:
-        """Converts a revision to the numbering of summaries, in which the trial begins at 1. Revision 0 stays
-        0."""
+        """Converts an absolute revision to a revision relative to the trial, which starts at 1. Revision 0
+        stays 0."""
         return revision and revision - self._base
 
     def entry(self, entry: Message) -> tuple[Any, ...]:
@@ -210,7 +215,7 @@ class Scene:
         return digest([self.entry(entry) for entry in entries])
 
     def summary(self, message: Message) -> Fields:
-        """All fields of an answer that have a defined value."""
+        """Returns the fields of an answer in a form that can be compared between systems."""
         fields: Fields = {}
         for field, value in message.ListFields():
             if field.name == "header":

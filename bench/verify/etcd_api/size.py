@@ -1,4 +1,5 @@
-"""Trials of size: requests and answers just beyond the internal limits of either system."""
+"""Trials with large data. Their requests and answers are just beyond the internal limits of etcd or
+Quorate."""
 
 from __future__ import annotations
 
@@ -18,7 +19,8 @@ _GREATER: Final = 1
 
 
 def large_values(scene: Scene) -> Observations:
-    """Values around the sizes of frames, windows and pages, up to the limit of a request and past it."""
+    """Puts and gets large values. Their sizes are close to the frame, window and page sizes, and go up to and
+    beyond the request size limit."""
     edge = scene.pick("edge", 1 << 16, _FRAME_BYTES, 1 << 18, 1 << 20)
     sizes = edge - scene.random.randrange(64), edge + 1, REQUEST_BYTES_MAX - 200
     watches = Watches(scene)
@@ -53,7 +55,8 @@ def long_keys(scene: Scene) -> Observations:
 
 
 def large_ranges(scene: Scene) -> Observations:
-    """Ranges of several pages, with each option, at the current revision and at a past one."""
+    """Reads ranges that span several pages, with each range option, at the current revision and at a past
+    revision."""
     count, size = scene.pick("keys and bytes", (301, 1000), (1001, 300), (3001, 8), (5001, 8), (5300, 100))
     filled = scene.fill(count, size)
     changed = scene.random.sample(range(count), 100)
@@ -156,7 +159,7 @@ def overlapping_steps(scene: Scene) -> Observations:
 
 
 def random_transactions(scene: Scene) -> Observations:
-    """Random checks, reads, removals and puts on large ranges, and the history that they leave."""
+    """Runs random transactions on large ranges, and then watches the history that they leave."""
     count, size = scene.pick("keys and bytes", (200, 2000), (1300, 300), (3500, 8), (7000, 8))
     random, revisions = scene.random, [scene.fill(count, size)]
 
@@ -243,7 +246,7 @@ def large_lease(scene: Scene) -> Observations:
 
 
 def removals_in_a_row(scene: Scene) -> Observations:
-    """Calls about a prefix right after large parts of it were removed."""
+    """Reads and writes a key prefix right after large parts of it were removed."""
     count, parts = scene.pick("keys", 600, 3001, 5001, 10_000), scene.pick("parts", 2, 9, 17, 40)
     filled = scene.fill(count)
     ends = [count * part // parts for part in range(1, parts + 1)]
@@ -261,8 +264,8 @@ def removals_in_a_row(scene: Scene) -> Observations:
 
 
 def fragments(scene: Scene) -> Observations:
-    """Watches get a revision whose events exceed the size limit of a message, both live and from the
-    history."""
+    """Watches receive a revision whose events do not fit into one message. One watch receives it live, and
+    another from the history."""
     count, size = scene.pick("keys and bytes", (25, 100_000), (700, 5000), (9, 1_000_000), (70, 1_000_000))
     filled = scene.fill(count, size)
     request = {**scene.all, "prev_kv": True, "fragment": True}
@@ -277,7 +280,7 @@ def fragments(scene: Scene) -> Observations:
 
 
 def watch_from_compaction(scene: Scene) -> Observations:
-    """A watch begins at the compaction revision, in which many keys were removed."""
+    """A watch starts at the compaction revision. Many keys were removed in that revision."""
     scene.fill(scene.pick("keys", 300, 200, 1001))
     removed = scene.do("DeleteRange", **scene.all).header.revision
     last = scene.do("Put", key=scene.key(0)).header.revision

@@ -32,7 +32,7 @@ class _Stream:
         self._stream: Final = scene.client.begin(PATHS[method], metadata)
 
     def state(self) -> Any:
-        """Status and text with which the server has ended the stream, or "open"."""
+        """Returns "open", or [status, error text] if the server has ended the stream."""
         return [self._stream.status, self._stream.text] if self._stream.has_ended else "open"
 
     def wait_for_end(self) -> Any:
@@ -42,15 +42,15 @@ class _Stream:
 
 
 class Watches(_Stream):
-    """Watches on one stream, numbered from 1. How a server divides events among answers is not compared,
-    but it must keep revisions whole and fragments small."""
+    """Several watches on one stream, numbered from 1. A server may divide events among responses as it likes.
+    But it must not split a revision except into fragments, and the fragments must be small."""
 
     def __init__(self, scene: Scene, metadata: Metadata = None) -> None:
         super().__init__(scene, "Watch", metadata)
         self._watches: Final[dict[int, _Watch]] = {}
 
     def add(self, *requests: Fields, seconds: float = PATIENCE_S) -> bool:
-        """Begins watches. Returns whether the server has answered each."""
+        """Creates watches. Returns whether the server answered every request."""
         for request in requests:
             number = len(self._watches) + 1
             self._watches[number] = _Watch()
@@ -83,7 +83,7 @@ class Watches(_Stream):
         }
 
     def events(self, number: int) -> Sequence[Any]:
-        """The events of a watch so far: each has its type, its entry and the previous one."""
+        """Returns the events that a watch has received so far, each as (type, entry, previous entry)."""
         self._process_responses()
         return self._watches[number].events
 
@@ -105,7 +105,9 @@ class Watches(_Stream):
             answer = decode("WatchResponse", data)
             if answer.watch_id in self._watches:
                 watch = self._watches[answer.watch_id]
-            elif answer.canceled:  # A refusal names no watch. Servers answer in order.
+            # A response that refuses a watch has no watch id. Servers answer in order, so it belongs to the
+            # oldest unanswered request.
+            elif answer.canceled:
                 watch = next(watch for watch in self._watches.values() if not watch.is_created)
             else:
                 continue
@@ -139,8 +141,9 @@ class Renewals(_Stream):
         super().__init__(scene, "LeaseKeepAlive", metadata)
 
     def renew(self, leases: Sequence[int], *, is_end: bool = False) -> list[tuple[int, int]]:
-        """Sends all requests at once. Returns id and time to live of each answer; fewer if the server ends
-        the stream or falls silent. ``is_end``: the client closes its half of the stream at once."""
+        """Sends a renewal for each lease at once, and returns (id, TTL) from each answer. The list is shorter
+        if the server ends the stream or stops responding. With ``is_end``, the client closes its half of the
+        stream right after sending."""
         for lease in leases:
             self._stream.send(encode("LeaseKeepAliveRequest", {"ID": lease}))
         if is_end:

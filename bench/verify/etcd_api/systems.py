@@ -46,8 +46,9 @@ class System(ABC):
         """Makes :data:`USER` an administrator, and switches access control on. Returns the password."""
 
     def _environment(self) -> dict[str, str]:
-        """Returns the environment for the servers. It omits the user's Quorate settings. If another program
-        is run, it also omits ``PYTHONPATH``, so that it cannot import this installation's packages."""
+        """Returns the environment for the servers. It omits the user's Quorate settings. If ``program`` was
+        given, the environment also omits ``PYTHONPATH``, so that the program cannot import this
+        installation's packages."""
         dropped = ("QUORATE_",) if self._program is None else ("QUORATE_", "PYTHONPATH")
         return {name: value for name, value in child_environment().items() if not name.startswith(dropped)}
 
@@ -56,7 +57,8 @@ class System(ABC):
         self._servers.wait(lambda: all(map(is_etcd_serving, self.addresses)) and bool(self.leaders()))
 
     def leaders(self) -> list[str]:
-        """The members that claim to lead. Raises OSError unless all answer."""
+        """Returns the addresses of the members that claim to be the leader. Raises OSError if any member does
+        not answer."""
         return list(filter(etcd_leads, self.addresses))
 
     def send_signal(self, address: str, number: signal.Signals) -> None:
@@ -90,8 +92,8 @@ class Etcd(System):
 
 
 class Quorate(System):
-    """A Quorate cluster. ``program`` is the ``quorate`` command of another installation, or None for this
-    one."""
+    """A Quorate cluster. ``program`` is the path of another installation's ``quorate`` command, or None to
+    use this installation."""
 
     def _quorate(self) -> Sequence[str]:
         return COMMAND if self._program is None else [str(self._program)]

@@ -17,10 +17,10 @@ AXES: Final[dict[str, tuple[Trial, ...]]] = {
     "crowd": crowd.TRIALS,
     "operating": operating.TRIALS,
 }
-"""The trials that need only the address of a member."""
+"""The trials by category. These trials need only the address of one member."""
 TRIALS: Final = {trial.__name__: trial for trials in AXES.values() for trial in trials}
 BREAK: Final = "broke off"
-"""The name of the last observation of a trial that was aborted by an error."""
+"""The name of the observation that is added when an error aborts a trial."""
 
 
 class Result(NamedTuple):

@@ -1,4 +1,5 @@
-"""Clients on trio, on asyncio and in threads that hold grants of every kind and increment many counters."""
+"""Clients that hold grants of every kind and increment many counters. They run on trio, on asyncio and in
+threads."""
 
 from __future__ import annotations
 
@@ -21,8 +22,9 @@ PAUSE_SECONDS: Final = 0.2
 """The longest pause between two calls of a client."""
 
 Script = Generator[Any, Any, None]
-"""A client's program, usable with both async and blocking clients. It yields the return value of each call,
-and is sent the call's result. Yielding a float requests a pause of that many seconds."""
+"""A client's program, written as a generator so that it works with both async and blocking clients. It yields
+whatever each client method returns, and the driver sends the call's result back. Yielding a float requests a
+pause of that many seconds."""
 
 _ACQUIRERS: Final[tuple[Callable[[Any, str], Any], ...]] = (
     lambda client, name: client.lock(name).acquire(),
@@ -37,7 +39,7 @@ _ACQUIRERS: Final[tuple[Callable[[Any, str], Any], ...]] = (
 
 
 class Holders:
-    """Runs ``clients`` clients that together hold ``things`` grants and increment ``names`` counters."""
+    """Runs a number of clients. Together they hold ``things`` grants and increment ``names`` counters."""
 
     def __init__(self, url: str, clients: int, things: int, names: int, session_timeout: float) -> None:
         self._session_timeout: Final = session_timeout

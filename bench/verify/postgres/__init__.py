@@ -1,1 +1,2 @@
-"""Real PostgreSQL servers on loopback, and Quorate's processes on them, for tests and measurements."""
+"""Runs real PostgreSQL servers on loopback, and Quorate processes that store their data in them, for tests
+and measurements."""

@@ -1,4 +1,5 @@
-"""Faults and measurements of ``quorate serve --database``, on PostgreSQL servers that this program starts."""
+"""Injects faults into ``quorate serve --database``, and measures it. This program starts the PostgreSQL
+servers itself."""
 
 from __future__ import annotations
 
@@ -24,7 +25,7 @@ from quorate.shards.storage.database.journal import JournalError
 
 
 def run_faults(arguments: argparse.Namespace) -> None:
-    """Runs episodes until the time is over, and each fault at least once. Raises RuntimeError."""
+    """Runs fault episodes until the time is up and each fault has run at least once. Raises RuntimeError."""
     names = arguments.faults or list(THEMES)
     if "pgbouncer" in names and pooler.program() is None:
         if arguments.faults:

@@ -31,7 +31,8 @@ SAMPLE_S: Final = 0.1
 GAP_S: Final = 2.0
 """Seconds between consecutive dumps of a phase."""
 TURN_S: Final = 600.0
-"""The timeout for one turn of the journal, that is, for writing a new complete copy of the store."""
+"""The timeout for one *turn* of the journal. In a turn, the journal writes a new complete copy of the
+store."""
 _SIZE: Final = f"""
 SELECT pg_total_relation_size('quorate.journal'), max(seq), max(base),
     sum(octet_length(body) + {RECORD_OVERHEAD_BYTES}) FILTER (WHERE seq > {{seq}})
@@ -40,12 +41,12 @@ FROM quorate.journal WHERE seq >= {{seq}}
 
 
 class Dumps(NamedTuple):
-    """A phase of the measurement: dumps, one after the other."""
+    """One phase of the measurement, which is a series of consecutive dumps."""
 
     repeats: int
     turns: int
-    """The number of journal turns (new complete copies of the store) for which each dump keeps its snapshot
-    open."""
+    """How long each dump keeps its snapshot open, in journal turns. A turn is the writing of one new complete
+    copy of the store."""
     jobs: int = 1
 
 
@@ -68,7 +69,7 @@ class Sample(NamedTuple):
     recent_bytes: int
     """See :func:`journal_bound`."""
     dumped_bytes: int
-    """The most bytes written to the journal during any one dump so far."""
+    """The largest number of bytes written to the journal during a single dump so far."""
 
 
 class _Gauge:
@@ -141,7 +142,8 @@ class _Gauge:
                 time.sleep(SAMPLE_S)
 
     def take(self) -> Sample:
-        """Returns the largest value of each field since the last call, and discards the samples."""
+        """Returns a sample that holds each field's maximum since the previous call, and discards the
+        collected samples."""
         samples, self._samples = self._samples, []
         return Sample(*map(max, zip(*samples, strict=True)))
 

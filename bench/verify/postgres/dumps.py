@@ -1,4 +1,5 @@
-"""Runs of ``pg_dump`` that last as long as their caller wants, and their restores."""
+"""Runs ``pg_dump`` and stalls it for as long as the caller wants. Also checks that the dumps can be
+restored."""
 
 from __future__ import annotations
 
@@ -43,8 +44,9 @@ def stalled_dump(server: Postgres, name: str, jobs: int) -> Iterator[Path]:
 def check_restore(
     dump: Path, acknowledged: Mapping[int, int], server: Postgres, port: int, folder: Path
 ) -> None:
-    """Restores a dump into a spare server, recovers it, and checks that a process at ``port`` has
-    the writes that were acknowledged before the dump began. Deletes the dump. Raises RuntimeError."""
+    """Restores a dump into a spare server, and runs ``quorate recover`` on it. Then starts a Quorate process
+    at ``port``, and checks that it has every write that was acknowledged before the dump began. Deletes the
+    dump. Raises RuntimeError."""
     server.sql(f"DROP DATABASE {OWNER} (FORCE); CREATE DATABASE {OWNER} OWNER {OWNER}", database="postgres")
     server.run("pg_restore", "--exit-on-error", "-d", server.url, str(dump))
     shutil.rmtree(dump)

@@ -1,10 +1,10 @@
 """One episode: a new cluster on a new PostgreSQL server, under load and faults. The cluster must make
 progress after each fault.
 
-Three processes reach the server, each through a relay that can fail. Clients run all recorded workloads, and
-large writes force the journal to write new copies of the store. After each fault, writes must succeed, one
-process must serve, and the others must stand by. The server's other users (``neighbours.py``) must not be
-disturbed.
+Three Quorate processes connect to the server, each through a TCP relay that can inject faults. Clients run
+all recorded workloads, and large writes force the journal to write new copies of the store. After each fault,
+writes must succeed, one process must serve, and the others must stand by. The server's other users
+(``neighbours.py``) must not be disturbed.
 """
 
 from __future__ import annotations
@@ -34,8 +34,8 @@ CALM_S: Final = (1.0, 3.0)
 PAUSE_S: Final = 0.15
 """The average seconds between a caller's calls."""
 BACKGROUND_WRITES: Final = 64, 128 << 10, 1 << 20
-"""The number of keys, bytes per value, and bytes per second of the background writes. They make faults
-coincide with the journal copying the store and deleting old records."""
+"""The number of keys, bytes per value, and bytes per second of the background writes. These writes keep the
+journal copying the store and deleting old records, so that faults also hit those operations."""
 _WRITE_S: Final = 10.0
 
 
@@ -47,8 +47,8 @@ class Result(Outcome):
 
 
 def play(theme: Theme, workloads: Sequence[str], seed: str, seconds: float, folder: Path) -> Result:
-    """Injects faults for ``seconds``, and each of the theme's faults at least once. Then checks the
-    histories, which stay in ``folder`` with the logs."""
+    """Runs one episode. Injects faults for ``seconds``, and until each of the theme's faults has occurred at
+    least once. Then checks the histories, which stay in ``folder`` with the logs."""
     result = Result(0, seed, COUNT, list(workloads))
     with judge_afterwards(result, folder), ExitStack() as stack:
         site = Site(stack, folder, "--groups", str(GROUPS), *theme.options, is_pooled=theme.is_pooled)
@@ -97,7 +97,7 @@ class _Episode:
             await trio.sleep(random.uniform(*CALM_S))
 
     async def _inject(self, fault: Fault, active: int, folder: Path) -> None:
-        # A server fault would disturb the database's other users, through no fault of Quorate's.
+        # A fault of the server would disturb the database's other users anyway, so stop them first.
         if fault in SERVER_FAULTS:
             orders = await trio.to_thread.run_sync(self._neighbours.finish)
             self._result.counts["orders of neighbours"] += orders
@@ -110,7 +110,8 @@ class _Episode:
         self._result.counts["faults"] += 1
 
     async def _progress(self, clients: Clients) -> int:
-        """Waits until writes succeed everywhere, and returns the active process. Raises RuntimeError."""
+        """Waits until writes succeed everywhere, and returns the number of the active process. Raises
+        RuntimeError."""
         deadline = time.monotonic() + WAIT_SECONDS
         while "error" in (answer := await clients.ask("write", _WRITE_S)):
             self._writes.check()

@@ -1,4 +1,5 @@
-"""How long a client waits after the database has failed over, beyond the database's own outage."""
+"""Measures how much longer than the database's own outage a client has to wait when the database fails
+over."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""The faults of a cluster on PostgreSQL, by name. Each function injects one, and heals it."""
+"""The faults that can be injected into a cluster on PostgreSQL. Each function injects one fault, and then
+heals it."""
 
 from __future__ import annotations
 
@@ -19,8 +20,8 @@ REPAIR: Final = r"the database had lost (\d+) records"
 
 
 def _wait_or_race_takeover(site: Site, random: Random, active: int) -> None:
-    """Usually waits until another process serves. Otherwise it returns at about the time of the takeover, so
-    that healing the fault races with the takeover."""
+    """Usually waits until another process has taken over. One time in three, it instead returns at about the
+    moment of the takeover, so that healing the fault races with the takeover."""
     if random.randrange(3):
         site.processes.active(besides=active)
         time.sleep(random.uniform(0.0, 2.0))
@@ -69,8 +70,9 @@ def black_hole(site: Site, random: Random, active: int) -> None:
 
 
 def lost_answers(site: Site, random: Random, active: int) -> None:
-    """Loses some of the database's responses, although it commits what the active process sends. Each loss
-    closes the connection, except the last, which leaves it open and silent."""
+    """Drops several of the database's responses to the active process. The database still commits what the
+    process sends. Each dropped response closes the connection, except the last one, which leaves the
+    connection open and silent."""
     relay = site.relays[active]
     for remaining in reversed(range(random.randint(3, 8))):
         time.sleep(random.uniform(0.05, 0.4))
@@ -110,7 +112,8 @@ def sync_failover(site: Site, random: Random, active: int) -> None:
 
 
 def async_failover(site: Site, random: Random, active: int) -> None:
-    """Promotes a replica that lacks acknowledged records, and waits until they were sent again."""
+    """Promotes a replica that lacks some acknowledged records. Then waits until the active process has sent
+    those records again."""
     replica, repairs = site.add_replica(is_synchronous=False), len(site.logged(REPAIR))
     site.replication.hold()
     time.sleep(random.uniform(1.0, 2.5))
@@ -128,7 +131,7 @@ def kill_pooler(site: Site, random: Random, active: int) -> None:
 
 
 def churn(site: Site, random: Random, active: int) -> None:
-    """Writes until the journal has deleted all records that it has now, and vacuums it."""
+    """Writes until the journal has deleted all its current records, and then vacuums the tables."""
     newest = site.server.sql("SELECT max(seq) FROM quorate.journal")
     with connect(site.processes.url) as client:
 
@@ -147,7 +150,7 @@ RuntimeError."""
 
 
 class Theme(NamedTuple):
-    """The faults of an episode, and the site that they need."""
+    """The set of faults for an episode, and the setup that they need."""
 
     faults: tuple[Fault, ...]
     options: tuple[str, ...] = ()

@@ -25,11 +25,11 @@ _REPLICA: Final = {"hot_standby_feedback": "on", "max_standby_streaming_delay": 
 
 
 class Neighbours:
-    """Other users of the database. They run from :meth:`begin` to :meth:`finish`, which checks that nothing
-    has disturbed them."""
+    """Other users of the database. :meth:`begin` starts them. :meth:`finish` stops them, and checks that
+    nothing has disturbed them."""
 
     def __init__(self, port: int) -> None:
-        """Their two servers listen on ``port`` and ``port + 1``."""
+        """The subscriber's server will listen on ``port``, and the replica on ``port + 1``."""
         self._port: Final = port
         self._stack: Final = ExitStack()
         self._running: tuple[Postgres, Postgres, subprocess.Popen[bytes] | None, Future[int]] | None = None
@@ -60,8 +60,8 @@ class Neighbours:
         return subscriber
 
     def _dump(self, primary: Postgres) -> subprocess.Popen[bytes]:
-        """Starts ``pg_dump`` on a new replica. Its output is not read yet, so it stays open like the dump of
-        a large database."""
+        """Starts ``pg_dump`` on a new replica. Its output is not read yet, so the dump keeps running, as the
+        dump of a large database would."""
         settings = {**primary.settings, **_REPLICA, "wal_receiver_status_interval": "1s"}
         replica = self._stack.enter_context(closing(Postgres(self._port + 1, settings, primary=primary)))
         written = primary.sql("SELECT pg_current_wal_lsn()")

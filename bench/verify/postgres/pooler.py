@@ -11,8 +11,8 @@ from quorate.bench.verify.postgres.server import OWNER, PASSWORD, Daemon, Postgr
 
 MISSING: Final = "pgbouncer is not installed: apt-get install pgbouncer"
 POOL_SIZE: Final = 2
-"""pgbouncer's pool size. It is below the number of processes, so that they share connections to the
-server."""
+"""pgbouncer's pool size. It is smaller than the number of Quorate processes, so they must share connections
+to the server."""
 
 
 def program() -> str | None:

@@ -33,7 +33,7 @@ class Processes:
     def launch(
         self, number: int, *options: str, database: str | None = None, code: Path = CODE
     ) -> NodeProcess:
-        """Starts a process, and does not wait for it. ``code``: the packages of another release."""
+        """Starts a process without waiting for it. Pass ``code`` to run the packages of another release."""
         arguments: Sequence[str] = [
             "--database",
             database or self.database,
@@ -55,12 +55,12 @@ class Processes:
         return process
 
     def cache(self, number: int) -> tuple[str, str]:
-        """Returns the command-line option with which a process keeps its cache between starts."""
+        """Returns the ``--data`` option that lets process ``number`` keep its cache across restarts."""
         return "--data", str(self.folder / f"cache-{number}")
 
     def active(self, *, besides: int | None = None) -> int:
-        """Waits until the last output line of a process other than ``besides`` says that it is serving, and
-        returns its number. Raises RuntimeError."""
+        """Waits until a process reports that it is serving, and returns that process's number. The process
+        ``besides`` is ignored. Raises RuntimeError."""
         deadline = time.monotonic() + START_SECONDS
         while time.monotonic() < deadline:
             for number in self.running:
@@ -81,7 +81,7 @@ class Processes:
         return process.end(stop_signal)
 
     def stop(self) -> None:
-        """Ends all processes, the standbys first, so that none takes over."""
+        """Stops all processes. The standbys are stopped first, so that none of them takes over."""
         for number in sorted(self.running, key=self._serves):
             self.end(number)
 

@@ -1,4 +1,4 @@
-"""A TCP relay on loopback that fails as a network does."""
+"""A TCP relay on loopback that can simulate network failures."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class Relay:
 
     def __init__(self, target: int) -> None:
         self.target = target
-        """The port for new connections."""
+        """The port to which new connections are forwarded."""
         self.lost_answers = 0
         self._listener: Final = socket.create_server((HOST, 0))
         self.port: Final[int] = self._listener.getsockname()[1]
@@ -52,8 +52,8 @@ class Relay:
                 link.end()
 
     def hold(self) -> None:
-        """Stops forwarding data and even connection closes. As with TCP, everything arrives after
-        :meth:`heal`, however long ago its sender gave up."""
+        """Stops forwarding anything, even the closing of a connection. After :meth:`heal`, all held data is
+        delivered, even if its sender gave up long ago. Real TCP behaves the same way."""
         self._flows.clear()
 
     def lose_answers(self, *, then_end: bool) -> None:

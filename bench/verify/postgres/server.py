@@ -18,7 +18,7 @@ VARIABLE: Final = "QUORATE_POSTGRES_BIN"
 """The environment variable that names the folder with PostgreSQL's programs."""
 MISSING: Final = f"no PostgreSQL server is installed: apt-get install postgresql, or set {VARIABLE}"
 OWNER: Final = "app"
-"""An ordinary role, which owns the database of the same name."""
+"""The name of an unprivileged role. The role owns the database of the same name."""
 PASSWORD: Final = "pa55-of-the-app"
 
 
@@ -32,7 +32,8 @@ def programs() -> Path | None:
 
 
 def unprivileged_options() -> dict[str, Any]:
-    """Arguments of ``Popen`` for a program that refuses to run as root."""
+    """Returns the ``Popen`` arguments that run a program as the user ``nobody`` if this process is root.
+    PostgreSQL refuses to run as root."""
     if os.geteuid():
         return {}
     user = pwd.getpwnam("nobody")
@@ -40,8 +41,9 @@ def unprivileged_options() -> dict[str, Any]:
 
 
 class Daemon(Child):
-    """A server that runs unprivileged. If this process exits first, even by SIGKILL, a watcher shell sees the
-    end of its input, stops the server and deletes its folder."""
+    """A server process that runs unprivileged. A watcher shell cleans up if the parent process exits first,
+    even by SIGKILL. The shell then gets EOF on its input, stops the server and deletes the server's
+    folder."""
 
     def __init__(self, command: Sequence[str], log: Path) -> None:
         super().__init__(command, log, cwd=log.parent, env=env_without_pg(), **unprivileged_options())
@@ -54,8 +56,8 @@ class Daemon(Child):
         )
 
     def end(self, number: signal.Signals = signal.SIGTERM) -> int:
-        """Stops the server, but keeps its folder: the watcher shell is killed before its input closes, so it
-        does not clean up."""
+        """Stops the server, but keeps its folder. The watcher shell is killed first, so that it does not
+        delete the folder."""
         self._watcher.kill()
         self._watcher.communicate()
         return super().end(number)
@@ -72,8 +74,9 @@ class Postgres:
         primary: Postgres | None = None,
         parent: Path | None = None,
     ) -> None:
-        """Creates and starts a server with the role and the database ``OWNER``, or a replica of ``primary``.
-        Its folder is in ``parent``, or among the temporary files. Raises RuntimeError."""
+        """Creates and starts a server. It is a replica of ``primary`` if that is given. Otherwise it is a new
+        server with a role and a database named ``OWNER``. Its folder is created in ``parent``, or by default
+        in the temporary directory. Raises RuntimeError."""
         bin_folder = programs()
         if bin_folder is None:
             raise RuntimeError(MISSING)
@@ -147,7 +150,7 @@ class Postgres:
             lines = (self.data / "postmaster.pid").read_text().split()
         except FileNotFoundError:
             return False
-        # After a crash, the file of the previous start still says `ready`.
+        # Check the pid too, because after a crash the file from the previous start still says `ready`.
         return lines[:1] == [str(pid)] and lines[-1] in ("ready", "standby") and self._answers()
 
     def _answers(self) -> bool:
@@ -159,8 +162,8 @@ class Postgres:
         return self.log.read_text(errors="replace")
 
     def stop(self, number: signal.Signals = signal.SIGINT) -> None:
-        """Stops the server. With SIGQUIT it crashes: it writes nothing more, and recovers at the next
-        start."""
+        """Stops the server. SIGQUIT simulates a crash: the server writes nothing more, and runs recovery at
+        its next start."""
         if self.daemon is not None:
             self.daemon.end(number)
             self.daemon = None
@@ -176,7 +179,7 @@ class Postgres:
 
 
 def url_of(*ports: int) -> str:
-    """The URL of the owner's database at the servers with these ports."""
+    """Returns a URL for the database ``OWNER`` that lists a loopback server at each of these ports."""
     hosts = ",".join(f"127.0.0.1:{port}" for port in ports)
     return f"postgresql://{OWNER}:{PASSWORD}@{hosts}/{OWNER}"
 

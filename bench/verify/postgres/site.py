@@ -1,4 +1,5 @@
-"""A PostgreSQL server and the processes of a cluster, each behind a relay of its own."""
+"""A *site* is a PostgreSQL server together with the Quorate processes that use it. Each process connects
+through its own relay."""
 
 from __future__ import annotations
 
@@ -25,7 +26,7 @@ fsync."""
 
 
 def start_replica(primary: Postgres, port: int, link: Relay, *, is_synchronous: bool) -> Postgres:
-    """Starts a replica that streams through ``link``, and waits until it has all that was committed before.
+    """Starts a replica that streams through ``link``, and waits until it has caught up with the primary.
     Raises RuntimeError."""
     source = f"host={HOST} port={link.port} user=postgres"
     replica = Postgres(port, {**primary.settings, "primary_conninfo": source}, primary=primary)
@@ -44,8 +45,8 @@ def start_replica(primary: Postgres, port: int, link: Relay, *, is_synchronous: 
 
 
 class Site:
-    """A PostgreSQL server and the Quorate processes on it, into which faults are injected. Each process
-    reaches the current primary through its own relay, which acts as a floating address."""
+    """A PostgreSQL server and the Quorate processes that use it. Faults are injected into a site. Each
+    process reaches the current primary through its own relay, which acts as a floating address."""
 
     def __init__(self, stack: ExitStack, folder: Path, *options: str, is_pooled: bool = False) -> None:
         """Starts the server and the relays, and registers their cleanup with ``stack``. Logs and caches go to
@@ -106,7 +107,8 @@ class Site:
         return replica
 
     def fail_over(self, replica: Postgres) -> None:
-        """Crashes the primary and promotes its replica. What the replica has not received is lost."""
+        """Crashes the primary and promotes its replica. Any data that the replica has not received is
+        lost."""
         self.server.stop(signal.SIGQUIT)
         self.replication.drop()
         self._keep_log()

@@ -1,4 +1,5 @@
-"""How long the calls of a lock's holder wait when the active process ends."""
+"""Measures how long a lock holder's calls are delayed when the active process exits and a standby takes
+over."""
 
 from __future__ import annotations
 
@@ -27,8 +28,8 @@ PAUSE_S: Final = 0.005
 
 
 def measure(trials: int, callers: int, folder: Path) -> None:
-    """Prints the waits, first without load and then while ``callers`` other callers write continuously.
-    Raises RuntimeError if the holder loses its lock or an increment."""
+    """Measures and prints the delays, first without load and then while ``callers`` other callers write
+    continuously. Raises RuntimeError if the holder loses its lock or an increment."""
     # Imported late: it needs the ``bench`` extra.
     from quorate.bench.harness.background import BackgroundWriters
 
@@ -51,7 +52,8 @@ def measure(trials: int, callers: int, folder: Path) -> None:
 
 
 async def _waits(processes: Processes, stop_signal: signal.Signals, trials: int) -> list[float]:
-    """For each trial, the longest call from the signal until the next process serves."""
+    """Stops the active process ``trials`` times. For each trial, returns the duration of the slowest call
+    between the signal and the takeover."""
     random, waits = Random(stop_signal), list[float]()
     async with connect(processes.url) as client:
         lock, counter = client.lock("held"), client.counter("calls")
@@ -63,7 +65,7 @@ async def _waits(processes: Processes, stop_signal: signal.Signals, trials: int)
                 process = processes.running[active].process
                 process.send_signal(stop_signal)
                 has_ended = False
-                while not has_ended:  # The last call begins after the end of the process.
+                while not has_ended:  # The loop's last call begins after the process has exited.
                     has_ended, began = process.poll() is not None, time.monotonic()
                     count += 1
                     value = None

@@ -19,7 +19,7 @@ from quorate.router.client.client import connect
 MAP: Final = "steady"
 CALLERS: Final = 4
 NUMBER_BYTES: Final = 8
-"""Each value begins with the number of its write."""
+"""The size of the write's sequence number, which is stored at the start of each value."""
 _PAUSE_S: Final = 0.05
 _READ_S: Final = 120.0
 
@@ -50,8 +50,8 @@ class Writes:
         self.check()
 
     def check(self) -> None:
-        """Re-raises the writer's error: RuntimeError if an acknowledged write was lost, or the non-retryable
-        error of a call."""
+        """Re-raises the background writer's error, if it has failed. That is a RuntimeError if an
+        acknowledged write was lost, or else the non-retryable error of a call."""
         if self._ended.done():
             self._ended.result()
 
@@ -82,7 +82,8 @@ class Writes:
 
 
 def check_cluster(url: str, acknowledged: Mapping[int, int]) -> None:
-    """Raises RuntimeError unless a cluster has these writes, or later ones."""
+    """Checks that the cluster has not lost any ``acknowledged`` write. Each key must hold that write or a
+    later one. Raises RuntimeError."""
 
     async def read() -> None:
         with trio.move_on_after(_READ_S):

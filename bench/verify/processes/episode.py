@@ -29,8 +29,8 @@ WARM_SECONDS: Final = 3.0
 CALM: Final = (0.5, 3.0)
 """Seconds between faults."""
 PROGRESS_SECONDS: Final = 30.0
-"""The time after healing within which writes must work everywhere, all nodes be ready, and all replicas be
-equal."""
+"""How long the cluster may take to recover after the faults are healed. By then, writes must work everywhere,
+all nodes must be ready, and all replicas must be equal."""
 
 HASHES_SECONDS: Final = 25.0
 EPISODE_SECONDS: Final = 900.0
@@ -49,7 +49,7 @@ class Plan:
     seconds: float
     """The approximate duration of the load."""
     longest: float = float("inf")
-    """The longest duration of a fault."""
+    """An upper limit on the duration of each fault, in seconds."""
     groups: int = GROUPS
     pause: float = PAUSE
     """Seconds between the calls of a caller, on average."""
@@ -83,8 +83,8 @@ class Episode:
             nursery.cancel_scope.cancel()
         await self._heal()
         self._outcome.healed = time.monotonic()
-        # A node with damaged data is permanently lost, but may notice the damage only when asked for hashes.
-        # That request and the next one then wait for the node, so allow extra time.
+        # A node with damaged data is permanently lost, but it may notice the damage only when it is asked for
+        # its hashes. That request and the next request then wait for the node in vain, so allow extra time.
         may_lose = any(kind.IS_LAST for kind in self._plan.faults)
         seconds = PROGRESS_SECONDS + (2 * HASHES_SECONDS if may_lose else 0.0)
         with trio.move_on_after(seconds) as scope:
@@ -123,7 +123,8 @@ class Episode:
             record.end = time.monotonic()
 
     async def _heal(self) -> None:
-        """Restarts the nodes that are down. Raises :class:`ClusterFailed` if one ended without a reason."""
+        """Restarts the nodes that are down. Raises :class:`ClusterFailed` if a node has exited
+        unexpectedly."""
         self._cluster.check()
         for name in self._cluster.names:
             exit_note = await self._cluster.reap_if_exited(name)

@@ -1,4 +1,4 @@
-"""Faults of processes and leaderships, by name, and the base class of all faults."""
+"""The base class of all faults, and the faults that act on node processes and on leaderships."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class Surroundings:
     clients: Clients
     random: Random
     nursery: trio.Nursery
-    """Runs tasks for the duration of a fault."""
+    """The nursery for background tasks that run while a fault is active."""
     disks: dict[str, Disk] = field(default_factory=dict)
     """The fault-injecting disk of each node; empty if the nodes use the host's own disk."""
     notes: list[str] = field(default_factory=list)
@@ -50,7 +50,8 @@ class Surroundings:
         )
 
     def minority(self) -> list[str]:
-        """Returns a random set of nodes, as large as possible without costing the cluster its quorum."""
+        """Returns a random minority of the nodes. It is the largest number of nodes that can fail without
+        losing the quorum."""
         names = self.cluster.names
         return self.random.sample(names, (len(names) - 1) // 2)
 
@@ -62,7 +63,7 @@ class Fault(ABC):
     SECONDS: ClassVar[tuple[float, float]] = (3.0, 10.0)
     """The shortest and the longest duration of the fault."""
     STORE: ClassVar[str | None] = None
-    """The file system that the nodes' data must be on; None: any."""
+    """The kind of file system that this fault needs for the nodes' data, or None if any will do."""
     IS_LAST: ClassVar[bool] = False
     """Whether this fault must be the last one of its episode."""
     OVERHEAD_SECONDS: ClassVar[float] = 0.0

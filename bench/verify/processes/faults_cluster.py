@@ -1,6 +1,7 @@
-"""Changes of the cluster while it serves: nodes join, leave and are replaced, and slots move to other groups.
+"""Faults that reconfigure the cluster while it is serving: nodes join, leave and are replaced, and slots move
+to other groups.
 
-Each change is one or two commands of an administrator. Other faults may come at the same time.
+Each change consists of one or two admin commands. Other faults may be injected at the same time.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ class Join(_Change):
 
 @fault
 class Replace(_Change):
-    """A node loses its disk, and an empty one takes its place under the same name."""
+    """A node loses its disk, and a new, empty node takes its place under the same name."""
 
     NAME = "replace"
     TOUCHES = "nodes"
@@ -53,7 +54,7 @@ class Replace(_Change):
 
 @fault
 class Groups(_Change):
-    """New groups take their share of the slots, and give them back."""
+    """Adds groups, which take over their share of the slots. Then removes those groups again."""
 
     NAME = "groups"
 

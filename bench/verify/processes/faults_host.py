@@ -24,7 +24,8 @@ DAY: Final = 86_400
 
 @asynccontextmanager
 async def delayer(network: Network, name: str, least_s: float, most_s: float) -> AsyncIterator[None]:
-    """Runs ``delaying.py`` for a node's ``QUEUE``. Raises :class:`ClusterFailed`."""
+    """Runs ``delaying.py`` in a node's network namespace during a ``with`` block. It delays the packets in
+    the netfilter queue ``QUEUE``. Raises :class:`ClusterFailed`."""
     options = "--queue", str(QUEUE), "--least", f"{least_s}", "--most", f"{most_s}"
     async with running(network.command(name, *bench_command("processes.delaying", *options))) as process:
         if process.stdout is None or not await process.stdout.receive_some():
@@ -34,7 +35,7 @@ async def delayer(network: Network, name: str, least_s: float, most_s: float) ->
 
 @fault
 class Delay(Fault):
-    """Delays everything sent to one node, or to each, by 50 to 500 ms."""
+    """Delays all packets sent to one node, or to every node, by 50 to 500 ms."""
 
     NAME = "delay"
     SECONDS = (4.0, 12.0)
@@ -56,7 +57,8 @@ class Delay(Fault):
     async def end(self) -> None:
         for rule in self._rules:
             rule.lift()
-        await trio.sleep(0.6 if self._rules else 0.0)  # A delayer's exit drops the packets that it holds.
+        # Let the delayed packets drain first, because a delayer drops them when it exits.
+        await trio.sleep(0.6 if self._rules else 0.0)
         await self._delayers.aclose()
 
 
@@ -108,8 +110,8 @@ class _FatalDiskFault(Fault):
         return chosen
 
     async def recover(self) -> int:
-        """Restarts the chosen nodes that have exited, and notes their last log lines. Returns how many had
-        exited."""
+        """Restarts the chosen nodes that have exited, and adds their last log lines to the report. Returns
+        how many nodes had exited."""
         ended = []
         for name in self.chosen:
             exit_note = await self.cluster.reap_if_exited(name)
@@ -206,7 +208,7 @@ class FailingSync(_FatalDiskFault):
 @fault
 class Damage(Fault):
     """Flips a bit in the log or a table of a stopped node. The node must refuse to serve, or serve correct
-    data. No fault can follow it, since a node that refuses to serve is lost for good."""
+    data. This must be the last fault of an episode, since a node that refuses to serve is lost for good."""
 
     NAME = "damage"
     TOUCHES = "nodes"

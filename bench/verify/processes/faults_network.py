@@ -24,7 +24,7 @@ class _Partition(Fault):
         self.rules: list[Rule] = []
 
     def cut(self, pairs: Iterable[tuple[str, str]]) -> None:
-        """Drops everything that the first of each pair sends to the second."""
+        """For each (sender, receiver) pair, drops everything that the sender sends to the receiver."""
         for source, target in pairs:
             self.rules.append(self.network.cut(source, target))
 
@@ -87,7 +87,8 @@ class MajorityRing(_Partition):
 
 @fault
 class Bridge(_Partition):
-    """Cuts the cluster into two halves that only one node connects."""
+    """Splits the cluster into two halves that cannot reach each other. One node in the middle can still reach
+    both halves."""
 
     NAME = "bridge"
 
@@ -150,7 +151,7 @@ class _RepeatingFault(_Partition):
 
 @fault
 class Flapping(_RepeatingFault):
-    """Cuts a node off and reconnects it, from several times a second to every few seconds."""
+    """Repeatedly cuts a node off and reconnects it, at random intervals of 0.2 to 2 seconds."""
 
     NAME = "flapping"
     SECONDS = (5.0, 12.0)
@@ -203,7 +204,7 @@ class Loss(_Partition):
 
 @fault
 class Narrow(Fault):
-    """Limits what one node, or each, sends to 256 kbit/s."""
+    """Limits the outgoing bandwidth of one node, or of every node, to 256 kbit/s."""
 
     NAME = "narrow"
     TOUCHES = "rates"

@@ -20,7 +20,8 @@ SECONDS: Final = 40.0
 MEMORY_MB: Final = 1024.0
 CONCURRENCY: Final = 2
 START_SECONDS: Final = 60.0
-"""Additional time for reading the history, and for checks without a timeout of their own."""
+"""Extra time for the checker process. It covers reading the history, and the checks that have no timeout of
+their own."""
 
 
 def judge(workloads: Sequence[str], directory: Path) -> dict[str, dict[str, Any]]:
@@ -52,8 +53,8 @@ def _judge_in_subprocess(path: Path) -> dict[str, Any]:
 
 
 def verdict_of(path: Path) -> dict[str, Any]:
-    """Checks one history file and returns the verdict. If it is not valid, writes an HTML page next to the
-    file that shows why."""
+    """Checks one history file and returns the verdict. If the history is not valid, also writes an HTML page
+    that shows why, next to the history file."""
     with path.open("rb") as file:
         history = parse(file)
     answer = {"calls": len(history.calls), "unknown": sum(call.is_unknown for call in history.calls)}

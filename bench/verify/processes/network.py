@@ -17,7 +17,7 @@ from typing import Final
 from quorate.bench.harness.launcher import run
 
 CLIENTS: Final = "clients"
-"""The name of the network member in which the clients run."""
+"""The name of the network namespace in which the clients run."""
 _TOOLS: Final = ("ip", "nsenter", "iptables", "tc", "ss")
 _PREFIX: Final = "quorate-"
 _NAMESPACES: Final = Path("/run/netns")
@@ -75,7 +75,8 @@ class Rule:
 
 
 class Network:
-    """Members by name, each in a namespace of its own: the nodes, and :data:`CLIENTS`."""
+    """A virtual network. Its *members* are the nodes and :data:`CLIENTS`, and each member has its own network
+    namespace."""
 
     def __init__(self, nodes: Sequence[str]) -> None:
         self.nodes: Final = tuple(nodes)
@@ -88,7 +89,8 @@ class Network:
         return f"10.77.0.{self.members.index(member) + 1}"
 
     def command(self, member: str, *arguments: str) -> list[str]:
-        """The command line that runs a command in a member's namespace, with the same process id."""
+        """Returns a command line that runs ``arguments`` in a member's namespace. ``nsenter`` execs the
+        program, so the process id stays the same."""
         return ["nsenter", f"--net={_NAMESPACES / (self._name + member)}", *arguments]
 
     def inside(self, member: str, *arguments: str) -> None:
@@ -121,7 +123,8 @@ class Network:
         return self._rule(target, ["-s", self.address(source)], ["-j", "DROP"])
 
     def lose(self, member: str, share: float, source: str | None = None) -> Rule:
-        """Drops a share of the packets sent to a member, by all others or by ``source``."""
+        """Drops a fraction of the packets sent to a member. If ``source`` is given, only packets from that
+        member are affected."""
         chance = ["-m", "statistic", "--mode", "random", "--probability", f"{share:.3f}"]
         return self._rule(member, [*self._from(source), *chance], ["-j", "DROP"])
 
@@ -186,7 +189,8 @@ def remove_leftovers() -> None:
 
 @contextmanager
 def a_network(nodes: Sequence[str]) -> Iterator[Network]:
-    """A network for nodes of these names, removed at the end. Raises :class:`CannotRun`."""
+    """Creates a network for the named nodes, and removes it when the block exits. Raises
+    :class:`CannotRun`."""
     check_host()
     remove_leftovers()
     network = Network(nodes)

@@ -27,9 +27,9 @@ TERM_SECONDS: Final = 30.0
 COMMAND_SECONDS: Final = 120.0
 """The time within which a change of the cluster must be done."""
 NOT_FOUND: Final = 3
-"""The exit code of a command for something that does not exist."""
+"""The exit code of a ``quorate`` command whose target does not exist."""
 STORE_FAILED: Final = "quorate: the store failed"
-"""The beginning of a node's last line when its store failed."""
+"""The prefix of the last line that a node logs when its store has failed."""
 
 
 class ClusterFailed(RuntimeError):
@@ -161,7 +161,7 @@ class Cluster:
         self.changing.discard(name)
 
     async def replace(self, name: str) -> None:
-        """Kills a node, deletes its data, and lets an empty one of the same name take its place."""
+        """Kills a node, deletes its data, and starts an empty node with the same name in its place."""
         self.changing.add(name)
         await self.kill([name])
         node = self.nodes[name]
@@ -172,7 +172,7 @@ class Cluster:
         self.changing.discard(name)
 
     async def settle(self) -> None:
-        """Waits until no lost node has replicas left."""
+        """Waits until all replicas of lost nodes have been moved to other nodes."""
         with trio.move_on_after(COMMAND_SECONDS):
             while True:
                 nodes = json.loads(await self.command("member", "ls", "-w", "json"))
@@ -260,7 +260,7 @@ class Cluster:
         return f"{name} exited unexpectedly with code {code}: {self._last_words(name)}"
 
     def tracebacks(self) -> list[str]:
-        """Nodes that logged a traceback, which none ever should."""
+        """Returns the names of the nodes that logged a traceback. A traceback always indicates a bug."""
         return [
             name
             for name, node in self.nodes.items()
@@ -277,7 +277,7 @@ class Cluster:
 async def a_cluster(
     network: Network, names: Sequence[str], directory: Path, *, groups: int
 ) -> AsyncIterator[Cluster]:
-    """A cluster whose nodes the caller starts. They are killed at the end."""
+    """Yields a cluster whose nodes are not started yet. Kills all nodes when the block exits."""
     cluster = Cluster(network, names, directory, groups=groups)
     await trio.to_thread.run_sync(partial((directory / "data").mkdir, parents=True, exist_ok=True))
     try:

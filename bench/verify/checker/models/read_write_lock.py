@@ -1,4 +1,5 @@
-"""A read-write lock: a reader holds one of many permits, and the writer all of them.
+"""The model of a read-write lock. It is modelled as a semaphore: each reader holds one permit, and a writer
+holds all permits.
 
 Operations: ``read()`` and ``write()`` → token, ``try_read()`` and ``try_write()`` → token or null,
 ``downgrade(token)``, ``release(token)``, ``check(token)``, ``expire(token)``; for short histories also

@@ -1,11 +1,12 @@
-"""The model of semaphores, and of read-write locks, whose writer holds all permits.
+"""The model of semaphores. It also serves for read-write locks, where a writer holds all permits.
 
 Operations of a semaphore: ``acquire([n])`` → token, ``try_acquire([n])`` → token or null, ``release(token)``,
 ``resize(n)``, ``available()``, ``counts()``, ``check(token)``, ``expire(token)``; for short histories also
-``holders()``. If it was created with a number of permits other than 1, its calls have that number in a field
-``permits``.
+``holders()``. If a semaphore was created with more or fewer than one permit, its calls must record the number
+in a field ``permits``.
 
-Tokens are like those of a lock. No more permits are held than exist.
+Tokens follow the same rules as lock tokens. The grants together never hold more permits than the semaphore
+has.
 """
 
 from __future__ import annotations
@@ -33,10 +34,10 @@ class Held(NamedTuple):
     last: int = 0
     """The highest token so far."""
     grants: tuple[tuple[int, int], ...] = ()
-    """Tokens with their permits, in order."""
+    """The known grants, as pairs of token and permit count, in the order of their tokens."""
     loose: tuple[int, ...] = ()
-    """The permit count of each grant to a call of unknown outcome, sorted. Such a grant may end by itself at
-    any time."""
+    """The permit counts of the grants whose call has an unknown outcome, sorted. Such a grant may end by
+    itself at any time."""
 
     @property
     def taken(self) -> int:
@@ -48,13 +49,13 @@ class Held(NamedTuple):
         return self._replace(grants=tuple(one for one in self.grants if one[0] != token))
 
     def permits(self, token: int) -> int:
-        """The permits of a grant; 0 if there is none."""
+        """Returns how many permits the grant with this token holds, or 0 if there is no such grant."""
         return next((permits for one, permits in self.grants if one == token), 0)
 
 
 class PermitsModel(GrantsModel):
-    """The model of a pool of permits, with increasing tokens. A known grant ends when it is released, or
-    after an ``expire`` call, which marks the earliest time at which its lease may be lost."""
+    """The model of a pool of permits, with increasing tokens. A known grant ends when it is released, or some
+    time after an ``expire`` call begins. That call marks the earliest time at which the lease may be lost."""
 
     def __init__(self, calls: list[Call], limit: int) -> None:
         super().__init__(calls)
@@ -138,8 +139,8 @@ def _states_with_free(state: Held, permits: int) -> tuple[Held, ...]:
 
 
 def _possible_states(state: Held) -> tuple[Held, ...]:
-    """Returns the state itself, and every state in which some grants to calls of unknown outcome (``loose``)
-    have ended."""
+    """Returns ``state`` itself, plus every state in which some of its ``loose`` grants have ended. A loose
+    grant belongs to a call of unknown outcome."""
     subsets: dict[tuple[int, ...], None] = {(): None}
     for permits in state.loose:
         subsets.update({(*kept, permits): None for kept in list(subsets)})

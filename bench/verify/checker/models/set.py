@@ -58,7 +58,7 @@ class ElementModel(Model):
 
 
 class WholeSetModel(Model):
-    """A state is (elements, revision)."""
+    """The model of a whole set. A state is (elements, revision)."""
 
     initial: State = (frozenset(), 0)
 

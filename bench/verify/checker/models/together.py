@@ -1,16 +1,16 @@
 """The model of co-located primitives, which a transaction changes atomically.
 
-A step is ``[kind, name, operation, argument, …]``. The model of the step's kind checks it, but ignores
-revisions. Revisions are checked here, because all steps of a transaction share one. A state is (parts, last
-known revision). A part is a primitive, or one key of a map or set, with its state.
+A step is ``[kind, name, operation, argument, …]``. Each step is checked by the model for its kind, which
+ignores revisions. Revisions are checked here, because all steps of a transaction share one. A state is
+(parts, last known revision). A part is the state of one primitive, or of one key of a map or set.
 
-The object's ``name`` is the key that the primitives share. Operations: ``transact([step, …])``,
-``read([step, …])`` for queries alone, and ``call([step])`` for a change outside a transaction. Each returns
-``{"results": […]}``, or ``{"failed": index}`` if a step stopped the transaction. A failed transaction changes
-nothing, and names the first step that must fail.
+In a history, the ``name`` of each call is the co-location key that the primitives share. Operations:
+``transact([step, …])``, ``read([step, …])`` for queries alone, and ``call([step])`` for a change outside a
+transaction. Each returns ``{"results": […]}``, or ``{"failed": index}`` if a step stopped the transaction. A
+failed transaction changes nothing, and its result must give the index of the first step that fails.
 
 Steps are those of a counter, register, map, set, queue or log, as in ``["counter", "stock", "add", -1]``. A
-log also has ``size()``. Steps cannot name or read a revision, or concern all keys of a map or set.
+log also has ``size()``. A step cannot take or read a revision, and cannot act on all keys of a map or set.
 """
 
 from __future__ import annotations
@@ -65,14 +65,15 @@ def _returns_revision(step: Sequence[Any]) -> bool:
 
 
 class _LogModel(Model):
-    """A whole log, which is never trimmed. The state is its frozen values."""
+    """The model of a whole log that is never trimmed. The state is the tuple of its values, as canonical JSON
+    texts."""
 
     initial: State = ()
 
     def __init__(self) -> None:
         self.read: Final[dict[int, str]] = {}
-        """The value that calls have read at each index. An append of unknown outcome cannot have put another
-        value there, which prunes most orders from the search."""
+        """The value that calls have read at each index. An append of unknown outcome cannot have put a
+        different value at that index. This rules out most orders in the search."""
         self.final_size: int | None = None
         """The log's size after all calls of known outcome, or None if no call read it. Appends beyond this
         size do not matter."""
@@ -115,7 +116,7 @@ class TogetherModel(Model):
 
     def __init__(self, calls: Sequence[Call]) -> None:
         self._parts: Final[dict[str, tuple[int, Model]]] = {}
-        """For each part's title: its index in the state, and its model."""
+        """Maps the title of each part to its index in the state and its model."""
         self._steps: Final = {
             call.line: [self._bind_step(one) for one in _parse_steps(call)] for call in calls
         }
@@ -123,8 +124,8 @@ class TogetherModel(Model):
         self._note_final_sizes([call for call in calls if call.outcome == "ok"])
 
     def _note_final_sizes(self, ok_calls: Sequence[Call]) -> None:
-        """Records the final sizes of logs, if a read that began after all other calls had ended returned
-        them."""
+        """Records the final size of each log. The sizes are known only if the last call is a read that
+        returned them, and it began after all other calls had ended."""
         if not ok_calls or ok_calls[-1].op != "read" or ok_calls[-1].read != "linearizable":
             return
         last = ok_calls[-1]
@@ -147,7 +148,7 @@ class TogetherModel(Model):
     def effect(self, call: Call) -> Effect:
         steps = self._steps[call.line]
         if call.is_unknown:
-            # The call may become visible much later, through steps on other primitives, so it is not lazy.
+            # The call is not lazy, because its steps on other primitives may only become visible much later.
             return Effect(_chain_changes(_assumed_changes(call, steps), None), lazy=False)
         results, failed = _parse_outcome(call, len(steps))
         if failed is not None:
@@ -224,8 +225,8 @@ def _unknown_result_step(call: Call, bound_step: _BoundStep) -> Step:
 
 
 def _assumed_changes(call: Call, steps: Sequence[_BoundStep]) -> list[tuple[int, Step]]:
-    """Returns (part, state transition) for each step that is a change, assuming that the call took effect
-    with unknown results."""
+    """Returns a pair (part index, state transition) for each step that makes a change. It assumes that the
+    call took effect, with unknown results."""
     return [
         (
             bound_step.part,
@@ -239,18 +240,18 @@ def _assumed_changes(call: Call, steps: Sequence[_BoundStep]) -> list[tuple[int,
 
 
 def _or_from_limbo(poll: Step) -> Step:
-    """Extends a poll step so that it may also take an element that another call has put back. That element is
-    then in limbo (possibly taken) again, so the state stays the same."""
+    """Extends a poll step so that it may also take an element that is in limbo, which means that another call
+    may have taken it and put it back. The element then returns to limbo, so the state stays the same."""
     return lambda state: (*poll(state), state) if state[1] else poll(state)
 
 
 def _failure_effect(call: Call, before: Sequence[_BoundStep], last: _BoundStep) -> Effect:
-    """Returns the effect of a transaction whose steps ``before`` succeed and whose step ``last`` fails. Such
-    a transaction changes nothing."""
+    """Returns the effect of a failed transaction. The steps in ``before`` succeed, and then the step ``last``
+    fails. Such a transaction changes nothing."""
     if is_query(last.step) or last.step[0] == "log":
         return _IMPOSSIBLE
-    # Skip appends: they never fail, and they are rolled back here, so the values that other calls read do not
-    # constrain them.
+    # Skip log appends. They never fail, and since they are rolled back here, they need not match the values
+    # that other calls read.
     first = _chain_changes(_assumed_changes(call, [one for one in before if one.step[0] != "log"]), None)
     change = _unknown_result_step(call, last)
     return query_effect(lambda state: any(not change(parts[last.part]) for parts, _ in first(state)))

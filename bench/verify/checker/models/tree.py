@@ -29,11 +29,11 @@ from quorate.bench.verify.checker.moves import (
 )
 
 Nodes = tuple[tuple[str, str], ...]
-"""(path, frozen value) of all nodes, in order."""
+"""All nodes of a tree, sorted, as pairs of path and value. The value is canonical JSON text."""
 
 
 class TreeModel(Model):
-    """A state is (nodes, revision of the last change that is known)."""
+    """The model of a tree. A state is (nodes, last known revision)."""
 
     initial: State = ((), 0)
 
@@ -62,7 +62,8 @@ class TreeModel(Model):
             if not call.is_unknown and call.result is None:
                 return query_effect(lambda state: path in dict(state[0]))
             create = change_step(lambda held: _create_node(held, path, value, recursive), revision(call))
-            # Not lazy: a recursive call on a descendant would create this node without its value.
+            # This change is not lazy. If the search postponed it, a recursive call on a descendant could
+            # create this node first, without its value.
             return Effect(create, lazy=False)
         if call.op == "put":
             value = freeze(call.args[1])

@@ -7,8 +7,8 @@ The following operations select the staged model: ``submit_many([v, …], priori
 ``try_take()`` → null or an object with ``id``, ``token`` and ``value``, ``complete_many([[id, token], …])``,
 ``extend(id, token, limit)``, ``retry(id)``, ``clear([waiting_only])``, ``set_limits(running)``, ``limits()``,
 ``get(id)``, ``stats()``, ``tasks()``, ``dead_letters()``, ``expire(token)``. That model also supports
-``fail(id, token[, retry_in])``, ``release`` and ``remove``. All times must outlast the history. Rates and
-attempts are not checked.
+``fail(id, token[, retry_in])``, ``release`` and ``remove``. No delay, TTL or timeout may run out during the
+history. Rates and attempts are not checked.
 """
 
 from __future__ import annotations
@@ -37,8 +37,8 @@ DONE: Final = "done"
 
 
 class TaskModel(Model):
-    """The model of one task. It is assigned with increasing tokens until the holder of the latest token
-    completes it. A state is (status, last token).
+    """The model of one task. Each assignment of the task has a higher token than the one before, and only the
+    holder of the latest token can complete it. A state is (status, last token).
 
     A worker may lose its task at any time, when its lease ends or the task times out. So the next worker may
     get an assigned task, and any call of a worker may return false. If a submission has an unknown outcome,
@@ -86,7 +86,8 @@ def _task_id(call: Call) -> Any:
 
 
 class WholeQueueModel(StagedModel):
-    """All tasks of a queue at which no worker waits. Delays and timeouts outlast the history."""
+    """The model of all tasks in a work queue. It assumes that no worker waits for a task, and that no delay
+    or timeout runs out during the history."""
 
     EMPTY: ClassVar = {"tasks": [], "submitted": 0, "completed": 0, "running": None}
     HOLDS = ("try_take", "fail", "complete_many")
