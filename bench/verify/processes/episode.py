@@ -27,7 +27,7 @@ from quorate.bench.verify.processes.stores import Disk, disks
 GROUPS: Final = 4
 WARM_SECONDS: Final = 3.0
 CALM: Final = (0.5, 3.0)
-"""Seconds between faults."""
+"""The range of seconds to pause between two faults."""
 PROGRESS_SECONDS: Final = 30.0
 """How long the cluster may take to recover after the faults are healed. By then, writes must work everywhere,
 all nodes must be ready, and all replicas must be equal."""
