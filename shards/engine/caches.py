@@ -1,10 +1,11 @@
 """Keeps the caches of all groups of a node within one limit.
 
-Groups add what they cache to a shared :class:`CacheBudget`. When it is exceeded, the largest caches are
-trimmed, so a group that needs little keeps what it has. This way, busy groups are trimmed in turn, and no
-single round has to free much memory.
+The caches of all groups count against a shared :class:`CacheBudget`. When the budget is exceeded, the largest
+caches are trimmed, and small caches are left alone. This way, busy groups are trimmed in turn, and no single
+round has to free much memory.
 
-Replicas also keep recent log entries. Quiesced groups keep none, and the others share a limit.
+Replicas also keep recent log entries in memory. Quiesced groups keep none, and the other groups share a
+separate limit for them.
 """
 
 from __future__ import annotations
@@ -17,7 +18,8 @@ from quorate.primitives.wire.ids import GroupId
 from quorate.shards.engine.context import NodeContext
 
 _SLACK_DIVISOR: Final = 16
-"""Trimming aims at 1/16 below the limit. It has to visit every group, so it should not run often."""
+"""Trimming frees enough to end 1/16 below the limit. This slack keeps trimming rare, which matters because it
+has to visit every group."""
 _ENTRY_FACTOR: Final = 4
 """A log entry's memory use is less than this factor times its encoded size."""
 

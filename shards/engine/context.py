@@ -16,9 +16,9 @@ from quorate.shards.replica.telemetry.counts import Counts
 
 
 class NodeContext:
-    """The state that all parts of an engine share; each gets it as its first argument. None of these objects
-    is ever replaced, so a part may copy the references into its own attributes. That saves a lookup for each
-    request."""
+    """The state that all parts of an engine share. Each part gets it as the first argument of its
+    constructor. None of the attributes is ever reassigned, so a part may copy them into its own attributes.
+    That saves a lookup for each request."""
 
     def __init__(self, node: NodeId, boot_id: bytes, settings: EngineSettings, counts: Counts) -> None:
         self.node: Final = node
@@ -35,7 +35,8 @@ class NodeContext:
         """Like ``connected_peers``, but without the peers that are sidelined because their disks hang."""
         self.disk: Final = Disk()
         self.applying_work: Final = WorkBudget()
-        """This round's budget for entries that fire timers or move slots, in all groups together."""
+        """This round's work budget for applying entries that fire timers or move slots. All groups share
+        it."""
         self.measuring_work: Final = WorkBudget()
         """This round's budget for measuring the rows of snapshots and of moving slots."""
         self.exporting_work: Final = WorkBudget()

@@ -1,16 +1,17 @@
 """Throttles elections. After a start, or when a node is lost, thousands of groups need a leader at once.
 
-If all of them stood for election together, a round would take longer than a leader may be silent. Most new
-leaders would time out again, and the elections would never end. So a node runs a limited number of elections
-at once, and starts another when one ends. It lowers that limit if elections take long. The other groups get
-no ticks and cost nothing, but their replicas vote. The work for each group thus stays the same, however many
-there are and however slow the nodes are.
+If all of them stood for election together, an engine round would take longer than the election timeout. Most
+new leaders would time out again, and the elections would never end. So a node runs a limited number of
+elections at once, and starts another when one ends. It lowers that limit if elections take long. The other
+groups get no ticks and cost nothing, but their replicas still vote. The work for each group thus stays the
+same, however many groups there are and however slow the nodes are.
 
-For each group one node campaigns: the first of its placement that is up. A node that has more of the log than
-this candidate campaigns as well, and so do all nodes if no group gets a leader for some time. If only a few
-groups lack a leader, they are not throttled, and have the usual timeouts.
+In each group, one node campaigns: the first node in the group's placement that is up. A node whose log is
+ahead of this candidate's campaigns as well. If no group gets a leader for some time, all nodes campaign. If
+only a few groups lack a leader, they are not throttled, and have the usual timeouts.
 
-A drained node comes last, and waits for one more election timeout before it campaigns.
+A drained node is the last choice as a candidate. It also waits for one more election timeout before it
+campaigns.
 """
 
 from __future__ import annotations
@@ -28,8 +29,8 @@ from quorate.shards.replica.system.state import ClusterState
 UNTHROTTLED_MAX: Final = 16
 """Elections are throttled only if more than this many groups lack a leader."""
 CHECK_TIMEOUTS: Final = 4
-"""If no group gets a leader within this many election timeouts, the running elections make way for waiting
-groups."""
+"""If no group gets a leader within this many election timeouts, the running elections are moved to the end of
+the queue, so that waiting groups get a turn."""
 PREFERRED_MS: Final = 1500
 """How long the first replica of a new group tries to become its leader. It asks for pre-votes like any
 candidate, so it cannot depose an existing leader."""
@@ -58,8 +59,8 @@ class Elections:
         """Whether the split of groups into ``_own_queue`` and ``_others_queue`` reflects which nodes are up
         now."""
         self._quiet_ticks = self._election_ticks
-        """The remaining ticks after startup before this node campaigns in groups that it loaded from its
-        store. The delay lets existing leaders announce themselves."""
+        """The ticks that remain of a delay after startup. During that delay, this node does not campaign in
+        groups that it loaded from its store, so that existing leaders can announce themselves."""
         self._ticks = 0
         self._leaderless_count = 0
         """The number of groups without a leader at the last progress check."""
@@ -186,9 +187,9 @@ class Elections:
         return candidates[driver.group // len(nodes) % len(candidates)] == self._node
 
     def _check_progress(self) -> None:
-        """Checks whether fewer groups lack a leader than at the last check. If not, it moves the stalled
-        elections to the end of the queue. This node then also campaigns in the groups in which it had
-        expected another node to be the candidate."""
+        """Checks whether the number of leaderless groups has dropped since the last check. If not, moves the
+        stalled elections to the end of the queue. This node then also campaigns in groups where another node
+        should have been the candidate."""
         stuck = [
             ticket.driver
             for ticket in self._throttle.running.values()

@@ -1,4 +1,5 @@
-"""The rights of a client's connection, which each of its requests carries with it."""
+"""Tracks the rights of a client's connection. Each request keeps a reference to the rights of its
+connection."""
 
 from __future__ import annotations
 
@@ -48,8 +49,9 @@ class Subject(NamedTuple):
 class Guard:
     """The current rights of a client's connection.
 
-    Each open connection has one guard, and a waiting request keeps a reference to it. So a request that
-    resumes is judged by the rights of that moment, and is dropped if its connection has closed.
+    Each open connection has one guard, and a waiting request keeps a reference to that guard. So when the
+    request resumes, it is checked against the connection's current rights. It is dropped if the connection
+    has closed.
     """
 
     __slots__ = ("caller", "connection", "grants", "is_open", "is_unrestricted", "leases", "rights")
@@ -65,9 +67,9 @@ class Guard:
         self.rights: Final[dict[bytes, int]] = {}
         """A cache of the connection's right for each recently used primitive, by primitive id."""
         self.leases: Final[dict[tuple[int, bytes], int]] = {}
-        """For each (group, session id) that this connection keeps alive: the shard map's version for which
-        the session last passed a check that the user may write the primitives, such as locks, that it holds.
-        See ``holds.py``."""
+        """The sessions of this connection that have passed the check in ``holds.py``. That check verifies
+        that the user has write access to everything that a session holds, such as locks. Maps (group, session
+        id) to the version of the shard map at the time of the check."""
 
     def remember(self, id: bytes, right: int) -> None:
         """Caches the right for a primitive, so that later requests take the fast path in :meth:`permits`."""
@@ -77,7 +79,7 @@ class Guard:
 
     def set_grants(self, grants: tuple[Grant, ...], *, is_unrestricted: bool) -> bool:
         """Replaces the connection's rights by the permissions in ``grants``. ``is_unrestricted`` means that
-        the connection may do everything. Returns whether it has lost a right."""
+        the connection may do everything. Returns whether the connection has lost a right."""
         has_lost_right = not is_unrestricted and (self.is_unrestricted or not set(self.grants) <= set(grants))
         if self.grants != grants:
             self.rights.clear()

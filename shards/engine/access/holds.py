@@ -1,26 +1,29 @@
-"""Ends the sessions that hold or wait for something which their user may not write.
+"""Ends a session if its user lacks write access to a primitive that the session holds or waits for.
 
 A session's *holds* are the primitives, such as locks, that it holds or waits for. A session does not record a
-user, so the node uses the rights of the user who keeps it alive. Each request that prolongs a session is
-reported here: KEEPALIVE, REGISTER, JOIN and TAKE_OVER. The first such request on a connection starts a
-check. So does the first after a lost right, and the first after a new shard map, since slots that move bring
-holds with them. A session that gets no such request expires by itself.
+user, so the node uses the rights of the user who keeps the session alive. Each request that prolongs a
+session is reported here: KEEPALIVE, REGISTER, JOIN and TAKE_OVER. The first such request on a connection
+starts a check. The session is checked again after its user has lost a right. It is also checked again after a
+new shard map, since a slot that moves brings its holds into the group. A session that gets no such request
+expires by itself.
 
-A check asks the group's leader. It continues when the connection closes, covers any number of holds, and is
-repeated if it fails. But it can take long: a user can queue thousands, and a leader can be silent. Allowing
-all renewals meanwhile would let a user keep a forbidden lock. Refusing them all would cost innocent clients
-their locks. So while a check is pending, the first of these rules that applies decides each renewal:
+A check asks the group's leader for the session's holds. It continues if the connection closes, covers any
+number of holds, and is repeated if it fails. But it can take long: a user can queue thousands of checks, and
+a leader can be silent. Allowing all renewals meanwhile would let a user keep a forbidden lock. Refusing them
+all would cost innocent clients their locks. So while a check is pending, the first of these rules that
+applies decides each renewal:
 
-1. If the user has lost no right lately, and the check is younger than ``GRACE_MS``, allow it.
+1. If the user has lost no right lately, and the check is younger than ``GRACE_MS``, allow the renewal.
 2. If this node's own replica can tell whether the holds are permitted, follow its verdict. That needs no
    queue and no leader, and is the usual case, since clients renew at the group's leader. The replica may be
    stale, so it never ends a session or completes a check.
-3. If the user has lost no right lately, allow it. Also allow it if the session has passed a check on this
-   connection since the loss, and only the shard map is new.
-4. Allow it only for ``GRACE_MS``, and only if the user's queue was short. So a flood gains no time.
+3. If the user has lost no right lately, allow the renewal. Also allow it if the session has passed a check on
+   this connection since the user lost the right, so that only the shard map is new.
+4. Otherwise, allow renewals only for ``GRACE_MS``, and only if the user's queue of checks was short. So a
+   user gains no time by flooding the queue.
 
-A reconnect finds the same pending check, so it does not restart the grace. A restarted node does not know of
-earlier losses, and relies on rule 2.
+A client that reconnects finds the same pending check, so the grace period does not restart. A restarted node
+does not know which users have lost rights earlier, and relies on rule 2.
 """
 
 from __future__ import annotations
@@ -45,31 +48,35 @@ from quorate.shards.replica.system.known_cluster import KnownCluster
 CHECKS_PER_TICK: Final = 100
 """The maximum number of checks that start in one tick."""
 QUEUED_MAX: Final = 50_000
-"""The maximum number of pending checks for each user, and of checks that a connection remembers."""
+"""The maximum number of pending checks for each user. It also limits how many passed checks a connection
+remembers."""
 HOLDS_PER_PAGE: Final = 1000
-"""The number of primitive ids in a full answer to ``session-holds``. Never lower it: an answer with fewer ids
-counts as complete, also between nodes of different releases."""
+"""The number of primitive ids in a full page of the answer to ``session-holds``. Never lower it. A node
+treats an answer with fewer ids as complete, and that answer may come from a node of another release."""
 LOOKUPS_MAX: Final = 32
 """The maximum number of ids that one check looks up at the same time."""
 GRACE_MS: Final = 5000
-"""How long a session may be renewed on trust while its check is pending. It covers a leader election."""
+"""How long a session may be renewed unchecked while its check is pending. This is long enough to cover a
+leader election."""
 SHORT_QUEUE: Final = 500
-"""A user's queue for a group is short below this many checks, which take less than a second."""
+"""A user's queue of checks for one group counts as short if it has fewer checks than this. Such a queue takes
+less than a second to process."""
 RETRY_MS: Final = 200
 """The interval at which failed checks are queued again."""
 ABANDONED_MS: Final = 60_000
 """A failed check is dropped if its session was not renewed for this long, unless its user has lost a right
 lately. Otherwise the checks of departed clients would fill the queue while a group is down."""
 CHECK_OPERATIONS: Final = frozenset(("session-holds", "session-end"))
-"""The admin operations that checks use. Any user can cause them, so they have their own limits."""
+"""The admin operations that a node sends in order to check a session's holds. Any user can trigger these
+requests, so they are rate-limited separately from other admin requests."""
 
 Ask = Callable[[str, list[Any], Callable[[int, bytes], object]], object]
 """A function that sends one of this node's own admin requests to a group's leader."""
 
 
 class _Check:
-    """A check in progress of one session in one group: may its user write every primitive in which the
-    session holds or awaits a grant, such as a lock?"""
+    """A pending check of one session in one group. It verifies that the user has write access to every
+    primitive that the session holds or waits for."""
 
     def __init__(self, guard: Guard, group: int, session_id: bytes, now_ms: int, *, has_grace: bool) -> None:
         self.guard = guard
@@ -80,17 +87,20 @@ class _Check:
         self.renewed_ms = now_ms
         """When a client last asked to renew the session."""
         self.has_grace: Final = has_grace
-        """Whether the user's queue was short when this check joined it."""
+        """Whether the user's queue of checks was short when this check was queued. If so, the session may be
+        renewed for a grace period."""
         self.local_verdict: bool | None = None
         """Whether the holds are permitted according to this node's replica; None if it cannot tell."""
         self.local_basis: tuple[int, tuple[Grant, ...]] | None = None
         """The shard map's version and the user's grants for which ``local_verdict`` was computed."""
         self.is_denied = False
-        """Whether the leader has listed a forbidden hold. If so, the session is not renewed."""
+        """Whether the group's leader has reported that the session holds a primitive that the user may not
+        write. If so, the session is not renewed."""
 
 
 class _Attempt:
-    """One run of a check, from its first request to the leader until it passes, fails or ends the session."""
+    """One run of a check. It starts with a request to the group's leader. It ends when the check passes,
+    fails, or terminates the session."""
 
     def __init__(self, check: _Check, map_version: int, grants: tuple[Grant, ...]) -> None:
         self.check: Final = check
@@ -98,7 +108,8 @@ class _Attempt:
         self.grants: Final = grants
         """The user's grants when the attempt began."""
         self.ids: list[bytes] = []
-        """The primitive ids in the current page of holds that are not checked yet."""
+        """The ids of the primitives that still have to be checked, from the current page of the leader's
+        list."""
         self.next_cursor: bytes | None = None
         """The cursor at which the next page of holds begins; None after the last page."""
         self.lookups = 0
@@ -109,8 +120,8 @@ class _Attempt:
 
 
 class HoldChecks:
-    """Runs the background checks that end a session if it holds or awaits a grant, such as a lock, in a
-    primitive that its user may not write."""
+    """Runs background checks of the grants, such as locks, that sessions hold or wait for. A check ends the
+    session if its user lacks write access to any of these primitives."""
 
     def __init__(
         self,
@@ -121,8 +132,8 @@ class HoldChecks:
         denied: Callable[[Guard, Subject], object],
     ) -> None:
         """``subjects`` resolves primitives' ids to names, and ``ask`` sends an admin request to a group's
-        leader. If a session is ended because it holds a primitive, such as a lock, that its user may not
-        write, ``denied`` is called with the connection's rights and that primitive."""
+        leader. ``denied`` is called whenever a check ends a session. It gets the connection's :class:`Guard`,
+        and the primitive that the user may not write."""
         self._cluster: Final = cluster
         self._groups: Final = groups
         self._subjects: Final = subjects
@@ -134,8 +145,8 @@ class HoldChecks:
         self._failed: Final[list[_Check]] = []
         self._retry_at_ms = 0
         self._strict_until_ms: dict[str, int] = {}
-        """For each user that has lost a right: the time by which all its sessions from before the loss must
-        have renewed or expired. Until then, its renewals are checked strictly."""
+        """Maps each user that has lost a right to the time until which the user's renewals are checked
+        strictly. By that time, all of the user's older sessions must have been renewed or have expired."""
         self._now_ms = 0
         self._node_guard: Final = Guard(-1, UNKNOWN_CALLER)
         """A guard that never closes, so that lookups continue after the client has disconnected."""
@@ -172,8 +183,9 @@ class HoldChecks:
     # --- Renewals -----------------------------------------------------------------------------------
 
     def admit(self, guard: Guard, group: int, session_id: bytes) -> bool:
-        """Returns whether a request may prolong the session. If due, queues a check that the user may write
-        the primitives, such as locks, that the session holds."""
+        """Returns whether a request may prolong the session. If a check of the session is due, also queues
+        that check. The check verifies that the user has write access to everything that the session holds,
+        such as locks."""
         lease = group, session_id
         if guard.is_unrestricted or guard.leases.get(lease) == self._map_version():
             return True
@@ -212,8 +224,9 @@ class HoldChecks:
         return is_young and check.has_grace
 
     def _judge_locally(self, check: _Check) -> bool | None:
-        """Returns whether the user may write all that the session holds, according to this node's replica.
-        Returns None without a working replica, or if the answer needs a lookup or a second page."""
+        """Returns whether the user has write access to everything that the session holds, according to this
+        node's replica. Returns None if this node has no working replica of the group. Also returns None if
+        the answer needs a name lookup or a second page of holds."""
         driver = self._groups.get(GroupId(check.group))
         if driver is None or driver.is_sidelined or not driver.replica.is_voter:
             return None
@@ -254,7 +267,8 @@ class HoldChecks:
         self._ask("session-holds", [check.group, check.session_id], partial(self._on_first_list, attempt))
 
     def _finish(self, check: _Check, *, has_failed: bool) -> None:
-        """Ends the running attempt of a check. Keeps a failed check for a retry, and forgets any other."""
+        """Ends the running attempt of a check. A failed check is usually kept for a retry. Any other check is
+        removed."""
         self._queue.on_finished(check.group)
         user = check.guard.caller.user
         if has_failed and (
@@ -267,9 +281,9 @@ class HoldChecks:
             del self._pending[user]
 
     def _on_first_list(self, attempt: _Attempt, code: int, value: bytes) -> None:
-        """Handles the leader's first list of the primitives that a session holds or waits for. The list was
-        requested without a cursor, because older leaders do not support paging. If it may be incomplete, the
-        check then reads it in pages."""
+        """Handles the leader's first reply, which lists the primitives that a session holds or waits for. The
+        request had no cursor, because older leaders do not support paging. If the list is so long that it may
+        be incomplete, the check then requests it again in pages."""
         if code != Code.OK:
             self._finish(attempt.check, has_failed=True)
             return
@@ -285,9 +299,9 @@ class HoldChecks:
         self._proceed(attempt)
 
     def _proceed(self, attempt: _Attempt) -> None:
-        """Continues a check that the user may write every primitive, such as a lock, that a session holds.
-        The group's leader lists these primitives in pages: this checks the current page, and then requests
-        the next or finishes the attempt."""
+        """Continues checking the user's write access to the primitives that a session holds. The group's
+        leader lists these primitives in pages. This method checks the current page, and then requests the
+        next page or finishes the attempt."""
         unknown_ids: list[bytes] = []
         while attempt.ids and len(unknown_ids) < LOOKUPS_MAX and not attempt.is_over:
             id = attempt.ids.pop()

@@ -1,10 +1,11 @@
 """Decides whether a request is allowed, is denied, or needs a lookup first.
 
 The rules send nothing, log nothing and never wait; their only effect is to fill caches. After a lookup,
-``control.py`` runs them again from the start, so a request is judged by the rights of that moment.
+``control.py`` runs them again from the start, so a request is always checked against the current rights.
 
 A primitive that a user may not read is *hidden*: to that user, it must seem not to exist. Listings omit it,
-and requests for its id or name get the answer for a missing primitive, after the same lookups.
+and a request for its id or name gets the same answer as for a missing primitive. The node also makes the same
+lookups in both cases.
 """
 
 from __future__ import annotations
@@ -69,7 +70,8 @@ from quorate.shards.replica.system.access import ANY_TYPE, RIGHT_NAMES, Right
 
 _ALLOW: Final[Decision] = Allow()
 _MALFORMED: Final[Decision] = _ALLOW
-"""A malformed request is passed on, because the group's leader refuses it and says what is wrong."""
+"""The decision for a malformed request. The request is passed on, because the group's leader refuses it and
+says what is wrong."""
 _WITHOUT_ID: Final[Decision] = AllowWithoutId()
 _NO_ID: Final = CATALOG_ID.to_bytes()
 _NO_LEADER: Final = encode_answer(Code.UNAVAILABLE, 0, b"this node cannot reach a leader of the group")
@@ -164,7 +166,7 @@ class Rules:
         """Checks that the user has the right ``needed_right`` for a primitive.
 
         ``operation`` is (type, operation number, is a query), for messages. ``missing_code`` is the answer
-        for a primitive that does not exist, and therefore also for one that the user may not read.
+        for a primitive that does not exist, and also for a primitive that the user may not read.
         """
         subject = self._subjects.find(id)
         if subject is None:
@@ -198,8 +200,8 @@ class Rules:
             return _WITHOUT_ID
         subject = self._subjects.find(id)
         if subject is None:
-            # Skip the lookup for a NOOP, which fills the sequence number of a cancelled command: later
-            # commands wait for it, and its caller needs no result.
+            # Skip the lookup for a NOOP, which only uses up the sequence number of a cancelled command. Later
+            # commands wait for the NOOP, and no caller needs its result.
             return _WITHOUT_ID if op == SessionOp.NOOP else LookUpId(id, _WITHOUT_ID)
         return _ALLOW if self._get_and_cache_right(id, subject) >= Right.READ else _WITHOUT_ID
 
@@ -285,8 +287,8 @@ class Rules:
         return Deny(Code.DENIED, text, refusal)
 
     def _check_name_query(self, request: Query) -> Decision:
-        """Checks access for a catalog query that looks up or lists names. Once the catalog has answered, it
-        removes the primitives that the user may not read from the answer."""
+        """Checks access for a catalog query that looks up or lists names. Once the catalog has answered, this
+        method filters the answer, so that it shows only primitives that the user may read."""
         guard, answer = self._guard, self._catalog_answer
         if [type(item) for item in request.args[:2]] != [str, str]:
             return _MALFORMED
@@ -314,13 +316,13 @@ class Rules:
         if guard.right_for(subject):
             return Reply(answer)
         refusal = build_refusal(guard, subject, Right.READ, operation)
-        # Without a leader, a replica answers for an existing name with revision 0, and refuses a missing
-        # name. A hidden name must get that same refusal.
+        # If its group has no leader, a replica answers a lookup of an existing name with revision 0, and
+        # refuses a lookup of a missing name. A name that the user may not read must get that same refusal.
         return Reply(encode_answer(Code.CONDITION, revision, b"") if revision else _NO_LEADER, refusal)
 
     def _filter_page(self, request: Query, revision: int, page: bytes) -> Decision:
-        """Removes the names that the user may not read from a page of a listing. If no name is left and more
-        pages follow, asks for the next page."""
+        """Filters a page of a listing, so that it has only names that the user may read. If no name is left
+        and more pages follow, asks for the next page."""
         namespace, prefix = request.args[:2]
         rows, cursor = decode_listing_page(page)
         visible = [row for row in rows if self._guard.right_for(Subject(namespace, row.type, row.name))]

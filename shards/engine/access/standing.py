@@ -1,8 +1,8 @@
 """The rule that says whether the cluster serves a caller, and with which rights.
 
 The gate (``shards/frontends/gate``) applies the rule at every port. The engine applies it too, so that a
-revocation takes effect in the round in which its log entry is applied. The engine has no wall clock, so only
-the gate checks whether a token has expired.
+revocation takes effect as soon as its log entry is applied. The engine has no wall clock, so only the gate
+checks whether a token has expired.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Resolves a primitive's id to its namespace, type and name. These never change, so they are cached.
 
 Because they never change, any replica that knows an id may resolve it, however stale it is. So a check of
-rights needs no quorum in the name's group. Only the leader can tell that an id is unused.
+rights needs no quorum in the name's group. But only the leader can confirm that no primitive has a given id.
 """
 
 from __future__ import annotations
@@ -101,8 +101,9 @@ class Subjects:
         return subject
 
     def look_up(self, id: bytes, waiting: WaitingRequest) -> None:
-        """Asks the leader of the group that owns the primitive's name to resolve ``id``, or else any replica.
-        Then resumes the waiting request, or fails it if the id is unknown or the lookup fails."""
+        """Resolves ``id`` through the group that stores the primitive's name. Asks that group's leader, and
+        falls back to any replica. Afterwards it resumes the request ``waiting``, or fails that request if the
+        id is unknown or the lookup fails."""
         shard_map, primitive = self._cluster.shard_map, PrimitiveId.from_bytes(id)
         if shard_map is None or primitive.slot >= SLOTS:
             waiting.fail(Code.UNKNOWN_PRIMITIVE, "")
@@ -140,7 +141,7 @@ class Subjects:
         for waiting in self._waiting.pop(id):
             if not waiting.guard.is_open:
                 continue
-            # A hidden primitive must get the same answer as an unused id.
+            # A primitive that the user may not read must get the same answer as an unused id.
             if subject is not None and waiting.guard.right_for(subject):
                 waiting.resume()
             else:

@@ -8,5 +8,5 @@
 - ``settings_admin.py``, ``quota_admin.py``, ``drain_admin.py``: settings, quotas, and drained nodes
 - ``status.py``, ``observing.py``, ``queues.py``: what the status and the dashboard show
 - ``audited_requests.py``: records requests in the audit log
-- ``outcome.py``: a request's result: an answer with the records to log, or a refusal
+- ``outcome.py``: the result of a request, which is either a refusal or an answer with the records to log
 """

@@ -3,28 +3,28 @@
 An ADMIN frame names an operation and its arguments, and any node accepts it. The table in which the operation
 is listed decides where it runs:
 
-- ``DashboardQueries.of_this_node``: here, at once.
-- ``DashboardQueries.of_nodes`` and ``backup-cursors``: at the node that the first argument names.
-- ``GroupAdministration.operations`` and ``DashboardQueries.of_groups``: at the leader of the group that the
-  first argument names.
+- ``DashboardQueries.local_handlers``: here, at once.
+- ``DashboardQueries.node_handlers`` and ``backup-cursors``: at the node that the first argument names.
+- ``GroupAdministration.operations`` and ``DashboardQueries.group_handlers``: at the leader of the group that
+  the first argument names.
 - ``ClusterAdministration.operations``: at the leader of group 0.
 
 For example, ``quorate pause`` reaches n2 while n1 leads group 0. n2 checks the caller's rights and forwards
 the request. n1 waits for a ReadIndex round, checks the request against the cluster's state, logs a record,
-and replies once it has applied that. n2 passes the reply on. A request is forwarded over one hop only: a node
-that does not lead refuses it, and n2 tries the next candidate.
+and replies once it has applied that record. n2 passes the reply on. A request is forwarded over one hop only:
+a node that does not lead refuses it, and n2 tries the next candidate.
 
 The ReadIndex round is necessary because a new leader has yet to apply its predecessors' entries, and a
 deposed leader may not know that it has been replaced. Either would decide by stale state.
 
-For the same reason, changes of the cluster run one at a time: each waits until the records of all earlier
-ones are applied, even if their requests have timed out. So an operation may check the state and log whole
-rows, without a condition in its records. The records are either applied to the state that was checked, or
-never commit.
+For the same reason, changes of the cluster run one at a time: each change waits until the records of all
+earlier changes are applied, even if their requests have timed out. So an operation may check the state and
+log whole rows, without a condition in its records. The records are either applied to the state that was
+checked, or never commit.
 
-A request fails after ``WAIT_MS`` without a reply. The client may then retry it only if it changes nothing. So
-list a new read-only operation in ``access.control.READ_ONLY``. Otherwise its timeout counts as an unknown
-outcome, and the audit log records every call.
+A request fails after ``WAIT_MS`` without a reply. The client may then retry the request only if it is
+read-only. So add each new read-only operation to ``READ_ONLY`` in ``access/control.py``. Otherwise its
+timeout counts as an unknown outcome, and the audit log records every call.
 """
 
 from __future__ import annotations
@@ -107,10 +107,11 @@ class Administration:
         of_cluster: ClusterAdministration,
         observation: DashboardQueries,
     ) -> None:
-        """``next_nodes`` returns the nodes that may lead a group which this node does not lead. ``refusal``
-        returns why a client may not run an operation, or None if it may. ``audit`` passes a request to the
-        audit log. ``under_way`` tracks the unanswered requests. ``of_groups`` serves requests about a group,
-        ``of_cluster`` requests about the cluster, and ``observation`` the dashboard's queries."""
+        """``next_nodes`` returns the nodes to which a request for a group may be forwarded, because they may
+        lead that group. ``refusal`` returns why a client may not run an operation, or None if it may.
+        ``audit`` passes a request to the audit log. ``under_way`` tracks the unanswered requests.
+        ``of_groups`` serves requests about a group. ``of_cluster`` serves requests about the cluster.
+        ``observation`` serves the dashboard's queries."""
         self._node: Final = node
         self._cluster: Final = cluster
         self._groups: Final = groups
@@ -255,7 +256,7 @@ class Administration:
         return operation == CURSORS or operation in self._observation.node_handlers
 
     def _route_to_node(self, origin: Origin, operation: str, arguments: list[Any]) -> None:
-        """Answers a request about this node, or forwards one about another."""
+        """Answers a request if it is about this node. Otherwise forwards it to the node that it is about."""
         if not arguments or type(arguments[0]) is not int:
             raise Refusal(f"{operation} needs a node id")
         node = NodeId(arguments[0])

@@ -22,8 +22,8 @@ class _Request(NamedTuple):
     operation: str
     target: str
     unknown: str
-    """The request's user name if no such user exists; otherwise empty. An unknown name may be a secret that
-    was typed into the wrong argument."""
+    """The user name in the request's arguments, if no user has that name; otherwise empty. An unknown name
+    may be a secret that was typed into the wrong argument."""
     nameless: str
     """``target`` with the unknown user name replaced by a question mark."""
     is_refused: bool
@@ -44,8 +44,9 @@ class AuditedRequests:
         self._pending: Final[dict[tuple[int, int], _Request]] = {}
         """The unanswered requests, by connection and request number."""
         self._backup_groups: Final[dict[int, set[int]]] = {}
-        """For each connection whose backup is already in the audit log: the groups that it has begun to read.
-        If the connection starts one of these groups again, that counts as a new backup."""
+        """Maps each connection whose backup is already in the audit log to the groups that the backup has
+        begun to read. If the connection starts reading one of these groups again, that counts as a new
+        backup."""
 
     def begin(
         self, guard: Guard, request: int, operation: str, arguments: list[Any], is_refused: bool
@@ -111,9 +112,9 @@ class AuditedRequests:
         """Returns whether a ``backup`` request belongs to a backup that is already in the audit log. A backup
         takes many requests, but gets one line.
 
-        ``started_group`` is the group that the request starts to read, or None if it continues one. The group
-        is remembered if ``outcome`` is a success. A connection that starts the same group again has begun a
-        new backup.
+        ``started_group`` is the group that the request starts to read, or None if the request continues
+        reading a group. The group is remembered if ``outcome`` is a success. A connection that starts the
+        same group again has begun a new backup.
         """
         groups = self._backup_groups.get(guard.connection)
         new_groups: set[int] = set()

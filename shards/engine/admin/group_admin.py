@@ -140,9 +140,10 @@ class GroupAdministration:
     def _list_held_primitives(self, driver: GroupDriver, arguments: list[Any]) -> Value:
         """Lists the ids of the primitives in which a session holds or waits for something.
 
-        ``[session id]`` returns only the first page. ``[session id, start]`` returns a page and the next
-        page's ``start``, or None after the last page; the first ``start`` is empty. Registrations that are
-        already being closed are ignored, since the client may have registered again.
+        With the arguments ``[session id]``, it returns only the first page. With ``[session id, start]``, it
+        returns a page and the ``start`` of the next page. That value is None after the last page. Pass an
+        empty ``start`` for the first page. Registrations that are already being closed are ignored, since the
+        client may have registered again.
         """
         is_paged = len(arguments) == 2 and type(arguments[1]) is bytes
         registrations = _find_session(driver, arguments[:1] if is_paged else arguments)
@@ -169,7 +170,7 @@ class GroupAdministration:
     def _end_session(self, origin: Origin, driver: GroupDriver, arguments: list[Any]) -> None:
         """Serves the admin request ``session-end`` with the arguments ``[session id]``. Ends a session in
         this group, by logging that its lease must not be renewed any more. The reply to ``origin`` is True
-        once that is applied, or False if there is no such session."""
+        once that record is applied, or False if there is no such session."""
         numbers = _find_session(driver, arguments)
         if not numbers:
             self._reply(origin, False)

@@ -50,7 +50,8 @@ CONTENDED_MAX: Final = 100
 SESSIONS_MAX: Final = 1000
 NAMES_COUNTED_MAX: Final = 2000
 NAMESPACES_MAX: Final = 100
-"""A page of ``namespaces`` covers at most this many namespaces, and ``NAMES_COUNTED_MAX`` names."""
+"""The maximum number of namespaces in one page of the answer to ``namespaces``. A page also counts at most
+``NAMES_COUNTED_MAX`` names."""
 _KEY_CHARS_MAX: Final = 200
 
 
@@ -60,8 +61,8 @@ partitions (0 if it is not partitioned)."""
 
 
 class DashboardQueries:
-    """Answers the read-only admin requests of dashboards: a node's condition and load, the sessions that hold
-    or await locks and other grants, and the names of primitives."""
+    """Answers the read-only admin requests of dashboards. They report a node's health and load, the holders
+    and waiters of locks and other grants, and the names of primitives."""
 
     __slots__ = (
         "_access_digest",
@@ -95,9 +96,9 @@ class DashboardQueries:
         note_cut: Callable[[int, NodeId], object],
     ) -> None:
         """``journal(now_ms, after)`` returns the node's recent events whose serial number is above ``after``.
-        ``busiest(now_us)`` returns estimated counts of recent calls, and the seconds that they cover.
-        ``note_cut(now_ms, peer)`` is called when a peer reports that it should not lead, because it cannot
-        reach some other node."""
+        ``busiest(now_us)`` returns estimated counts of recent calls, and the length of the sampled period in
+        seconds. ``note_cut(now_ms, peer)`` is called when a peer reports that it should not lead, because it
+        cannot reach some other node."""
         self._connected_peers: Final = connected_peers
         self._note_cut: Final = note_cut
         self._cluster: Final = cluster
@@ -141,9 +142,9 @@ class DashboardQueries:
 
     def _observe(self, now_ms: int, arguments: list[Any]) -> NodeObservation:
         """Serves the admin request ``observe`` with the arguments ``[boot id, event number]``. Returns the
-        node's status, the condition of its process, and the recent events, such as lost connections, that the
-        caller has not seen. The arguments come from the caller's previous answer, and identify the last event
-        in it. If the node has restarted since, it returns all recent events."""
+        node's status, the health of its process, and its recent events, such as lost connections. The
+        arguments identify the last event in the caller's previous answer, and only later events are returned.
+        If the node has restarted since that answer, all recent events are returned."""
         _check_arguments(arguments, [str, int])
         boot = self._boot_id.hex()
         waiting = [
@@ -160,8 +161,9 @@ class DashboardQueries:
         }
 
     def _describe_clients(self, now_ms: int, arguments: list[Any]) -> dict[str, SessionClient]:
-        """Serves the admin request ``clients`` with the arguments ``[session id, …]``. Returns the clients of
-        these sessions that are connected to the node, by session id in hexadecimal digits."""
+        """Serves the admin request ``clients`` with the arguments ``[session id, …]``. Describes the client
+        of each listed session that is connected to this node. The result's keys are the session ids in
+        hexadecimal."""
         _check_arguments(arguments, [bytes] * len(arguments))
         session_ids = set(arguments[:SESSIONS_MAX])
         clients: dict[str, SessionClient] = {}
@@ -173,14 +175,14 @@ class DashboardQueries:
         return clients
 
     def _measure_usage(self, now_ms: int, arguments: list[Any]) -> Value:
-        """Serves the admin request ``use`` with the arguments ``[renew, primitives]``. Returns this node's
-        share of what some primitives use, so that the leader of group 0 can enforce quotas. ``primitives``
-        has each primitive's id and number of partitions, packed as :data:`PRIMITIVE`.
+        """Serves the admin request ``use`` with the arguments ``[renew, primitives]``. Returns how many
+        resources the given primitives use on this node, so that the leader of group 0 can enforce quotas.
+        ``primitives`` has each primitive's id and number of partitions, packed as :data:`PRIMITIVE`.
 
         The result has the total ``bytes`` and ``waiting_calls`` in the groups that this node leads, and the
-        ``watches`` that it serves. Bytes are counted in the background, and further fields show that
-        progress; see ``shards/node/namespace_use.py``. If ``renew`` is true, partitions that may have changed
-        are counted again.
+        ``watches`` that it serves. Bytes are counted in the background, and further fields show the progress
+        of that count; see ``shards/node/namespace_use.py``. If ``renew`` is true, partitions that may have
+        changed are counted again.
         """
         _check_arguments(arguments, [bool, bytes])
         renew, primitives = arguments
@@ -265,8 +267,8 @@ class DashboardQueries:
         self, now_ms: int, driver: GroupDriver, arguments: list[Any]
     ) -> list[ClaimedPartition]:
         """Serves the admin request ``contended``, which has no arguments. Lists the group's partitions in
-        which a session waits, for example for a lock. Each comes with the sessions that wait there, and the
-        sessions that hold a grant."""
+        which a session waits, for example for a lock. For each partition, the answer lists the waiting
+        sessions and the sessions that hold a grant."""
         _check_arguments(arguments, [])
         inspection = driver.applier.inspection
         partitions = [
@@ -278,7 +280,7 @@ class DashboardQueries:
         return [partition for partition in partitions if any(claim["waits"] for claim in partition["claims"])]
 
     def _list_held(self, now_ms: int, driver: GroupDriver, arguments: list[Any]) -> list[ClaimedPartition]:
-        """Serves the admin request ``targets`` with the arguments ``[session id]``. Lists the group's
+        """Serves the admin request ``held`` with the arguments ``[session id]``. Lists the group's
         partitions in which the session holds or awaits a grant, such as a lock."""
         _check_arguments(arguments, [bytes])
         targets = driver.applier.inspection.list_held_by(arguments[0], CONTENDED_MAX)
@@ -326,7 +328,7 @@ class DashboardQueries:
     def _count_namespaces(self, now_ms: int, driver: GroupDriver, arguments: list[Any]) -> Value:
         """Serves the admin request ``namespaces`` with the arguments ``[cursor]``. Counts the primitives of
         each namespace in one page of the group's catalog. Returns the counts as ``namespaces``, and the
-        cursor of the next page as ``next_cursor``."""
+        cursor of the next page as ``following``."""
         _check_arguments(arguments, [bytes])
         inspection = driver.applier.inspection
         counts, next_cursor = inspection.count_namespaces(arguments[0], NAMES_COUNTED_MAX, NAMESPACES_MAX)

@@ -1,7 +1,7 @@
 """Tracks pending admin requests, and sends their replies.
 
-A request waits for the reply of another node, for its record to be applied, for a ReadIndex round, or for
-earlier changes.
+A pending request waits for one of four things: another node's reply, the application of its record, a
+ReadIndex round, or the completion of earlier changes.
 """
 
 from __future__ import annotations
@@ -39,9 +39,10 @@ OUTCOME_UNKNOWN: Final = (
     "the group's leader did not answer in time; the change may or may not have taken effect"
 )
 PIECE_BYTES: Final = ENVELOPE_BYTES_MAX - 32
-"""The largest answer that is sent to another node in one reply. A larger answer is sent in pieces, each under
-the negated request number. The error reply ``IN_PIECES`` follows, with the answer's size. A node of an older
-release ignores the pieces, and passes that error on to its client."""
+"""The size limit of an answer that is sent to another node in one reply. A larger answer is split into
+pieces, and each piece is sent with the negated request number. After the pieces comes the error reply
+``IN_PIECES``, which has the answer's total size. A node of an older release ignores the pieces, and passes
+that error on to its client."""
 IN_PIECES: Final = "the answer is too large for a node of an older release; ask the group's leader"
 _OWN_CONNECTION: Final = -1
 """The placeholder connection number of requests that this node makes on its own behalf."""
@@ -74,8 +75,8 @@ class PendingRequest:
         """How many records the request may have logged by the time of its reply. If this is 0, a timeout
         means that nothing has changed."""
         self.asked: Final = deferred_call
-        """The request's group, operation and arguments while it waits for a ReadIndex round or for its turn;
-        None for a request that has run or was forwarded."""
+        """The request's (group, operation, arguments), while the request waits for a ReadIndex round or for
+        earlier changes. None if the request has already run or was forwarded."""
         self.section = b""
         self.untried_nodes: list[NodeId] = []
         """The remaining nodes to forward the request to, in order, if the current node does not lead the
@@ -172,8 +173,8 @@ class PendingRequests:
         self, now_ms: int, nodes: list[NodeId], origin: Origin, operation: str, arguments: list[Any]
     ) -> None:
         """Forwards an admin request to the first of ``nodes``. If that node replies that it does not lead the
-        group, the next is tried. Raises :class:`Refusal` if the request is too large, or too many are
-        pending."""
+        group, the next node is tried. Raises :class:`Refusal` if the request is too large, or if too many
+        requests are pending."""
         number = self.wait(now_ms, origin, operation=operation, changes=int(operation not in READ_ONLY))
         try:
             payload = pack([number, operation, *arguments])

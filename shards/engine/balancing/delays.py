@@ -1,10 +1,11 @@
 """Measures how long this node waits for its disk and for a CPU, and reports that to the leader of group 0.
 
-Neither measurement may grow merely because the node is busy: moving its leaderships would then only make the
-next node look slow. So the time that the process spends on its own work is subtracted from both.
+Neither measurement may grow merely because the node is busy: moving a busy node's leaderships would only make
+the next node look slow. So the time that the process spends on its own work is subtracted from both.
 
-The kernel counts the wait for a CPU, but only on Linux, and not while a process or its virtual machine is
-stopped. Late ticks show those waits. The larger of the two measurements is used.
+The wait for a CPU is measured in two ways, and the larger result is used. The kernel counts the wait, but
+only on Linux, and not while the process or its virtual machine is stopped. The lateness of the engine's ticks
+also shows the wait, even in those cases.
 
 A report is ``sync_ms u32 | waiting u16 | running u16`` for each recent period. It carries the whole history,
 so that a new leader of group 0 can identify slow nodes at once. That matters because a slow node itself
@@ -25,11 +26,12 @@ PERIODS: Final = 6
 """The number of recent periods that a report contains."""
 _PERIOD: Final = struct.Struct(">IHH")
 _LONG_STALL_MS: Final = 50
-"""A stall of at least this length is doubled: on average, half of it passed unmeasured before the tick was
-due."""
+"""A stall of at least this length is counted twice. A stall is only measured from the time at which a tick
+was due, and on average half of it has passed by then."""
 _LATENESS_FACTOR: Final = 4
-"""The average lateness of a tick, times this factor, is subtracted from the measured sync time. A tick is
-late by half a round on average, and the engine sees the end of a sync up to two rounds late."""
+"""The average lateness of a tick is multiplied by this factor, and then subtracted from the measured sync
+time. The factor is 4 because a tick is late by half an engine round on average, while the engine notices the
+end of a sync up to two rounds late."""
 
 
 class Period(NamedTuple):
@@ -57,7 +59,8 @@ class DelayMeter:
         self._cpu_ms = process.cpu_ms()
         self._queued_ms = process.queued_ms()
         self._ticks = self._late_ms = self._stalled_ms = self._ran_ms = 0
-        """Sums over this period. A stall is the part of a tick's lateness that CPU time does not explain."""
+        """The totals for the current period: ticks, their lateness, stalls and CPU time. A stall is the part
+        of a tick's lateness that the process did not spend running."""
         self._syncs_ms: list[int] = []
         self._wants_sync = True
         self._timed_round = -1

@@ -3,8 +3,9 @@ node lacks.
 
 Measuring all groups all the time would cost too much. So the planner places a replica on any node with some
 room, and the node refuses the snapshot if that is too large (``shards/engine/copying/``). The planner then
-knows the size, and chooses another node. If there is none, it drops a move that only evens out the nodes. A
-replica that the group needs stays where it is, and waits for room.
+knows the size, and chooses another node. If no node has room, the planner abandons the move if its only
+purpose was to balance the nodes. If the group needs the new replica, that replica stays assigned to the full
+node, and waits for room.
 """
 
 from __future__ import annotations
@@ -17,8 +18,8 @@ from quorate.shards.engine.balancing.nodes import NodeUsage
 from quorate.shards.engine.balancing.steps import Observations
 
 _INCOMING_MAX: Final = 7
-"""The maximum number of incoming replicas that count against a node's free disk space. The cap exists because
-the preview of a plan places all replicas at once."""
+"""The maximum number of incoming replicas that count against a node's free disk space. The cap is needed for
+the preview of a plan, which places all replicas at once and would otherwise find every disk too full."""
 
 
 class DiskShortfall(NamedTuple):
@@ -28,8 +29,8 @@ class DiskShortfall(NamedTuple):
     size: int
     """The additional free bytes that the node needs for the largest replica that it would get."""
     is_needed: bool
-    """Whether a group depends on one of the replicas that the node would get. If false, those replicas would
-    only balance the nodes or zones."""
+    """Whether a group needs any of the replicas that the node would get. If false, those replicas would only
+    improve the balance between nodes or zones."""
 
 
 def find_nodes_low_on_disk(observations: Observations) -> list[NodeId]:

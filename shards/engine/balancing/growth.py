@@ -1,12 +1,15 @@
-"""The policy of ``groups = "auto"``: doubles the groups once the nodes have outnumbered them for a while.
+"""Implements ``groups = "auto"``: doubles the number of groups once there have been more nodes than groups
+for a while.
 
-Doubling gives every other slot of each group to a new one. So the partitions of a map stay spread, and no
+Doubling moves every second slot of each group to a new group. So the partitions of a map stay spread, and no
 slot returns to a group that it has left. Groups never merge automatically, so their number cannot oscillate.
 
-The leader of group 0 first logs the new number in ``Setting.AUTO_GROUPS``. The rest follows from that, so any
-later leader finishes the work: it requests an even spread of the slots, and then creates the missing groups.
+The leader of group 0 first logs the new number in ``Setting.AUTO_GROUPS``. All further steps follow from that
+setting, so any later leader can finish the work. The leader requests an even spread of the slots, and then
+creates the missing groups.
 
-Only a group's leader knows of its backups and sessions. So each node reports its :class:`Obstacle`.
+Backups and old clients can delay the doubling, and only a group's leader knows of them. So each node reports
+such reasons as an :class:`Obstacle`.
 """
 
 from __future__ import annotations
@@ -28,8 +31,8 @@ from quorate.shards.replica.system.state import ClusterState, NodeState, Setting
 
 
 class Obstacle:
-    """The reasons that a node can report to the leader of group 0 against doubling the number of groups now,
-    which would move slots. The values are sent as one byte, so never renumber them."""
+    """The reasons to postpone doubling the number of groups, which would move slots. Each node reports its
+    reason to the leader of group 0. The values are sent as one byte, so never renumber them."""
 
     NONE: Final = 0
     BACKUP: Final = 1
@@ -111,9 +114,10 @@ class Growth:
     # --- Every node ---------------------------------------------------------------------------------
 
     def report(self, now_ms: int, state: ClusterState | None) -> bytes:
-        """Returns one byte that tells the leader of group 0 whether this node has a reason, such as a running
-        backup, not to double the number of groups now. The byte is the payload of an OBSTACLE section.
-        Returns no bytes unless the cluster uses ``groups = "auto"``."""
+        """Returns this node's report for the leader of group 0: the payload of an OBSTACLE section. The
+        report is one byte, an :class:`Obstacle`. It says whether this node has a reason to postpone doubling
+        the number of groups, such as a running backup. The result is empty unless the cluster uses ``groups =
+        "auto"``."""
         if state is None or Setting.AUTO_GROUPS not in state.settings:
             return b""
         if self._serves_backup(now_ms):
@@ -141,15 +145,15 @@ class Growth:
         self._obstacles[node] = payload[0]
 
     def forget(self) -> None:
-        """Resets the timer that must run out before the number of groups doubles, and forgets the nodes'
-        reasons against doubling. Call it when this node stops leading group 0."""
+        """Resets the waiting period before the number of groups doubles, and drops the nodes' reported
+        reasons to postpone the doubling. Call this when this node stops leading group 0."""
         self._outnumbered_since_ms = None
         self._obstacles.clear()
 
     def observe(self, now_ms: int, state: ClusterState, observations: Observations) -> None:
-        """Tracks for how long there have been more nodes than groups, with all nodes up. That must last for a
-        while before the number of groups doubles. If a node is down or removed, this also forgets its
-        reported reason to postpone the doubling. Call it even while the balancer is paused."""
+        """Tracks how long there have been more nodes than groups, with all nodes up. The number of groups
+        doubles only after that has lasted for a while. Also drops the reported obstacle of each node that is
+        down or removed. Call this even while the balancer is paused."""
         for node in list(self._obstacles):
             if (
                 node in observations.away_s
@@ -180,8 +184,8 @@ class Growth:
         return [Step(setting_record(Setting.AUTO_GROUPS, doubled), _format_doubling_reason(state))]
 
     def forecast(self, now_ms: int, state: ClusterState, observations: Observations) -> list[str]:
-        """Returns a line for operators that says why the number of groups will double and what that waits
-        for, or an empty list if it will not double."""
+        """Returns one line for operators, which says why and when the number of groups will double. Returns
+        an empty list if it will not double."""
         if count_missing_groups(state):
             return [f"the groups are doubling to {state.settings[Setting.AUTO_GROUPS]}"]
         if not _should_double(state):

@@ -1,12 +1,12 @@
 """Balances the groups' preferred leaders: first the number of leaderships per host, then per node, then the
 nodes' load.
 
-If a zone is preferred, its nodes get all groups that they have a replica of, and only they are evened out.
-Drained nodes keep only the groups that no other node could lead.
+If a zone is preferred for leaders, every group with a replica in that zone is led from there. Only that
+zone's nodes are then balanced. Drained nodes keep only the groups that no other node could lead.
 
-Only the order of a placement changes, so no data moves. A node with too many groups may share none with the
-node that has too few. The surplus then travels along a chain of nodes, in which each node hands one group to
-the next.
+Only the order of a placement changes, so no data moves. A node that leads too many groups may have no group
+in common with a node that leads too few. The planner then finds a chain of nodes between them, and each node
+hands one leadership to the next.
 """
 
 from __future__ import annotations
@@ -101,9 +101,10 @@ def _hand_over_to(
     load: Mapping[GroupId, int],
     changes_max: int,
 ) -> list[Change]:
-    """Plans to move the leadership of up to ``changes_max`` of ``groups`` to the nodes in ``preferred``. Each
-    group goes to the node that leads the fewest groups, among those with a replica of it. A group without a
-    replica on these nodes is skipped. Returns (group, new placement, reason) for each change."""
+    """Plans to move the leadership of up to ``changes_max`` of ``groups`` to the nodes in ``preferred``. The
+    candidates for a group are the preferred nodes that have a replica of it. The candidate that leads the
+    fewest groups is chosen. A group without a replica on these nodes is skipped. Returns (group, new
+    placement, reason) for each change."""
     leaderships = _Leaderships(state, groups, nodes)
     changes: list[Change] = []
     for group in groups:
@@ -116,9 +117,9 @@ def _hand_over_to(
 
 
 def _count_by_host(active: Sequence[NodeUsage], nodes: Mapping[NodeId, NodeUsage]) -> dict[str, int]:
-    """Returns how many groups each host should lead, for the hosts of the ``active`` nodes. A host may run
-    several nodes, and all of them count even if they are down, so that a node which is restarting keeps its
-    leaderships."""
+    """Returns, for the host of each ``active`` node, the number of groups whose preferred leader is on that
+    host. A host may run several nodes. All of them count, even if they are down, so that a restarting node
+    keeps its leaderships."""
     counts = {usage.host: 0 for usage in active}
     for usage in nodes.values():
         if usage.host in counts:
@@ -127,8 +128,9 @@ def _count_by_host(active: Sequence[NodeUsage], nodes: Mapping[NodeId, NodeUsage
 
 
 def _improves_balance(source: NodeUsage, target: NodeUsage, hosts: Mapping[str, int]) -> bool:
-    """Whether moving one leadership from ``source`` to ``target`` improves the balance between hosts or, if
-    that stays the same, between nodes. ``hosts`` has the number of leaderships on each host."""
+    """Returns whether moving one leadership from ``source`` to ``target`` improves the balance. The balance
+    between hosts comes first. If the move does not change it, the balance between nodes decides. ``hosts``
+    has the number of leaderships on each host."""
     host_difference = hosts[source.host] - hosts[target.host]
     if source.host != target.host and host_difference != 1:
         return host_difference > 1
@@ -141,8 +143,8 @@ def _is_load_uneven(active: Sequence[NodeUsage]) -> bool:
 
 
 class _Leaderships:
-    """Finds leadership transfers that balance the nodes. For each pair of nodes, it lists the groups that the
-    first node should lead and could hand to the second, which has a replica too."""
+    """Finds leadership transfers that balance the nodes. For each pair of nodes (A, B), it keeps a list of
+    the groups that A could hand to B. These groups have A as their preferred leader, and a replica on B."""
 
     __slots__ = ("_groups", "_nodes", "_state")
 
@@ -177,9 +179,9 @@ class _Leaderships:
         return group, (*first, *rest), f"{new.name} leads group {group} instead of {old.name}"
 
     def find_path(self, active: Sequence[NodeUsage]) -> list[tuple[GroupId, NodeId]]:
-        """Finds the shortest chain of handovers that shifts one leadership from a node with too many to a
-        node with too few, trying the node with the most first. Returns each handover as (group, new leader);
-        empty if there is no chain."""
+        """Finds the shortest chain of handovers that shifts one leadership from a node that leads too many
+        groups to a node that leads too few. Nodes with more leaderships are tried first. Returns each
+        handover as (group, new leader), or an empty list if there is no chain."""
         hosts = _count_by_host(active, self._nodes)
         node_minimum, host_minimum = min(usage.leaderships for usage in active), min(hosts.values())
         sources = [
@@ -215,9 +217,9 @@ class _Leaderships:
     def find_exchange(
         self, active: Sequence[NodeUsage], load: Mapping[GroupId, int]
     ) -> list[tuple[GroupId, NodeId]] | None:
-        """Finds two groups whose leaderships the busiest node and a less busy node should swap. ``load`` has
-        each group's calls per second. Returns (group, new leader) for both groups, or None if no swap evens
-        out the load markedly."""
+        """Finds a swap of leaderships between the busiest node and a less busy node, in which each node hands
+        one group to the other. ``load`` has each group's calls per second. Returns (group, new leader) for
+        both groups, or None if no swap balances the load significantly."""
         if not _is_load_uneven(active):
             return None
         busiest = active[0]

@@ -12,18 +12,19 @@ from quorate.shards.replica.system.state import GROUPS_NAMED_MAX, ClusterState, 
 def find_groups_without_majority(
     cluster: ClusterState, nodes: Set[NodeId], connected: Set[NodeId], reported_voters: Mapping[GroupId, int]
 ) -> list[int]:
-    """Returns the groups that have a voter on one of ``nodes``, and no majority on the ``connected`` nodes.
+    """Returns the groups that have a voter on one of ``nodes``, and whose voters on the ``connected`` nodes
+    do not form a majority.
 
-    ``reported_voters`` has, for each group, the sum of its voters' replica ids as its leader reported it. If
-    that differs from the placement, the membership is changing, and both the old and the new voters need a
-    majority.
+    ``reported_voters`` maps each group to a checksum that its leader has reported: the sum of the voters'
+    replica ids. If the checksum differs from the placement's, the membership is changing, and both the old
+    and the new voters need a majority.
     """
     groups: list[int] = []
     for group, placement in cluster.placements.items():
         quorums = [{replica.node for replica in placement if replica.role == ReplicaRole.VOTER}]
         is_changing = reported_voters.get(group) not in (None, voters_sum(placement))
         if group != SYSTEM_GROUP and (is_changing or len(quorums[0]) < len(placement)):
-            # The newest replica may have nothing yet, and the one that it replaces may still vote.
+            # The newest replica may have no data yet, and the replica that it replaces may still vote.
             newest = max(placement, key=lambda replica: replica.replica)
             quorums.append({replica.node for replica in placement if replica != newest})
         if any(
@@ -37,8 +38,8 @@ def find_groups_needing(
     state: ClusterState, observations: Observations, nodes: set[NodeId], *, counts_lost: bool = True
 ) -> list[int]:
     """Returns the groups that have a voter on one of ``nodes``, and no connected majority. Such a group
-    cannot copy its data to a new node, so ``nodes`` must not be replaced. ``counts_lost`` says whether a node
-    that the cluster has given up as lost, but that is connected again, counts toward a majority."""
+    cannot copy its data to a new node, so ``nodes`` must not be replaced. A node that is marked as lost may
+    be connected again. ``counts_lost`` says whether such a node counts toward a majority."""
     connected = {
         node
         for node, member in state.members.items()

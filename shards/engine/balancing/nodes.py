@@ -87,8 +87,8 @@ def replicas_wanted(state: ClusterState) -> int:
 
 
 def build_node_usages(state: ClusterState, observations: Observations) -> dict[NodeId, NodeUsage]:
-    """Returns, for each node of the cluster, the object in which the planner counts its replicas, leaderships
-    and load. All counts are still zero."""
+    """Creates a :class:`NodeUsage` for each node of the cluster. The planner uses these objects to count each
+    node's replicas, leaderships and load. All counts start at zero."""
     usages: dict[NodeId, NodeUsage] = {}
     zones: dict[str, str] = {}
     for member in state.members.values():
@@ -126,8 +126,9 @@ def survival_of(
 def find_excluded_nodes(
     placement: Sequence[PlacedReplica], usages: dict[NodeId, NodeUsage], replaced_node: NodeId | None
 ) -> list[NodeId]:
-    """Returns the nodes that must not get a new replica of the group with the placement ``placement``: nodes
-    that have a replica, and nodes that share a host with a replica that stays.
+    """Returns the nodes that must not get a new replica of a group. ``placement`` lists the group's current
+    replicas. A node is excluded if it already has a replica, or if it shares a host with a replica that
+    stays.
 
     ``replaced_node`` is the node whose replica is being replaced. Other nodes on its host are allowed, since
     a single membership change swaps the old voter for the new one.
@@ -143,8 +144,8 @@ def find_excluded_nodes(
 def find_surplus_on_hosts(
     placement: Sequence[PlacedReplica], usages: dict[NodeId, NodeUsage]
 ) -> list[PlacedReplica]:
-    """Returns the voters to remove from the placement ``placement`` so that no host has more than one. Only
-    voters on active nodes count. An older release may have put several on one host."""
+    """Returns the voters that must be removed from ``placement`` so that no host has more than one voter.
+    Only voters on active nodes count. An older release may have put several voters on one host."""
     voters_with_neighbours = [
         replica
         for replica in placement
@@ -164,9 +165,9 @@ def find_surplus_on_hosts(
 def choose_voter_to_remove(
     voters: Sequence[PlacedReplica], usages: dict[NodeId, NodeUsage], *added: NodeUsage
 ) -> PlacedReplica:
-    """Returns the voter whose removal leaves the best fault tolerance, assuming further voters on the
-    ``added`` nodes. Ties go, in this order, to a voter that must leave anyway, is in the zone with the
-    most voters, is not the preferred leader, or is on the fullest node."""
+    """Returns the voter whose removal leaves the best fault tolerance, assuming that the ``added`` nodes also
+    get voters. Ties are broken by these preferences, in order: a voter that must leave anyway, a voter in the
+    zone with the most voters, a voter that is not the preferred leader, and a voter on the fullest node."""
     zones = [usages[replica.node].zone for replica in voters] + [usage.zone for usage in added]
     scores: list[tuple[Survival, bool, int, bool, int]] = []
     for replica in voters:
@@ -190,15 +191,15 @@ class Candidates:
     __slots__ = ("_incoming_max", "_successors", "_up_by_zone", "by_zone", "fewest_replicas")
 
     def __init__(self, usages: Sequence[NodeUsage], limits: Limits, full: frozenset[NodeId]) -> None:
-        """``usages`` describes all nodes, and ``limits`` says how many replicas a node may receive at once. A
-        group normally waits for a node at that limit if the node's zone is the best choice. It does not wait
-        for the nodes in ``full``, whose disks are full, and chooses another zone instead."""
+        """``usages`` describes all nodes. ``limits`` says how many replicas a node may receive at once. If
+        the best zone's nodes are at that limit, a group normally waits for them. It does not wait for the
+        nodes in ``full``, whose disks are full, and chooses another zone instead."""
         self._incoming_max: Final = limits.incoming
         self._successors: Final[dict[NodeId, NodeUsage]] = {}
         """Maps the id of each replaced node to the node that takes over its replicas."""
         self._up_by_zone: Final[dict[str, list[NodeUsage]]] = {}
-        """For each zone: its active nodes that are up. Unlike ``by_zone``, this includes nodes at their limit
-        of incoming replicas, unless their disks are full."""
+        """The active nodes that are up, by zone. Unlike ``by_zone``, this includes nodes that have reached
+        their limit of incoming replicas, unless their disks are full."""
         self.by_zone: Final[dict[str, list[NodeUsage]]] = {}
         self.fewest_replicas: Final[dict[str, int]] = {}
         """For each zone: the number of replicas on its emptiest candidate node."""
@@ -282,9 +283,9 @@ class Candidates:
     def _find_safest_zones(
         self, staying: Sequence[PlacedReplica], usages: dict[NodeId, NodeUsage], excluded: Sequence[NodeId]
     ) -> list[str]:
-        """Returns the zones in which a new voter, added to the replicas ``staying``, gives a group the best
-        fault tolerance. The nodes in ``excluded`` cannot get that voter, so a zone without another node is
-        left out."""
+        """Returns the zones in which a new voter gives a group the best fault tolerance. ``staying`` are the
+        replicas that the group keeps. The nodes in ``excluded`` cannot get the new voter, so a zone is left
+        out if all its nodes are excluded."""
         if len(self._up_by_zone) == 1:
             return list(self._up_by_zone)
         outcomes: dict[str, Survival] = {}

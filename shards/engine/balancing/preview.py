@@ -49,8 +49,8 @@ def preview_plan(state: ClusterState, observations: Observations, steps_max: int
 
 
 def _is_bookkeeping(step: Step) -> bool:
-    """Whether a preview of the balancer's plan omits this step as mere bookkeeping. Such a step only clears
-    the cluster setting that had requested some now finished work, such as evening out the slots."""
+    """Returns whether this step is only bookkeeping, which the preview of a plan omits. Such a step clears a
+    cluster setting after the work that the setting requested, such as balancing the slots, has finished."""
     record = decode_record(step.record)
     return isinstance(record, Internal) and record.op == SystemOp.SETTING and record.args[0] != Setting.ABSENT
 

@@ -63,8 +63,9 @@ class Rules:
 
     def replicas_left(self, reported_voters: Mapping[GroupId, int]) -> int:
         """Returns how many replicas must still be added to or removed from the data groups, plus one for each
-        membership change in progress. ``reported_voters`` has, for each group, the sum of its voters' replica
-        ids as its leader reported it. A sum that differs from the placement shows a change in progress."""
+        membership change in progress. ``reported_voters`` maps each group to a checksum that its leader has
+        reported: the sum of the voters' replica ids. If the checksum differs from the placement's, a change
+        is in progress."""
         remaining = 0
         for group, placement in self._placements.items():
             if group != SYSTEM_GROUP:

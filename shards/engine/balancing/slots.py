@@ -1,7 +1,7 @@
 """Plans moves of slots: evens them out between groups, and empties groups that are to be removed.
 
 Both happen only at the request of an administrator or of ``growth.py``, since moving a slot moves data. The
-request is a setting in group 0 that disappears once it is carried out.
+request is stored as a setting in group 0, and is cleared once the work is done.
 """
 
 from __future__ import annotations
@@ -43,11 +43,13 @@ class SlotPlanner:
 
     def __init__(self) -> None:
         self._request: tuple[object, ...] = ()
-        """The inputs from which ``_wanted`` was computed: the requested work, and the number of groups."""
+        """The inputs from which ``_target_owners`` was computed: the requested work, and the number of
+        groups."""
         self._target_owners: list[int] = []
         """The group that should own each slot."""
         self._owners: list[int] = []
-        """The owner of each slot at the last plan, as if all moves had ended."""
+        """The owner of each slot at the time of the last plan. A slot that was moving is listed with its
+        target group."""
 
     def plan_next_move(self, state: ClusterState) -> list[Step]:
         """Returns the balancer's next steps for slots, like :meth:`plan`, but starts at most one slot move.
@@ -96,11 +98,11 @@ class SlotPlanner:
 
 def _is_on_course(before: list[int], owners: list[int], wanted: list[int]) -> bool:
     """Whether every slot that has moved since the last plan went to the group that the plan intended. If not,
-    another leader of group 0 or an administrator has moved slots, and keeping the old plan would move them
-    again.
+    another leader of group 0 or an administrator has moved slots, and following the old plan would move those
+    slots again.
 
-    Each list has a group for each slot: its owner at the last plan (``before``), now (``owners``), and as
-    intended (``wanted``).
+    Each list has one group for each slot. ``before`` has the owners at the last plan, ``owners`` has the
+    current owners, and ``wanted`` has the planned owners.
     """
     return owners == before or all(
         owner in (previous, target) for owner, previous, target in zip(owners, before, wanted, strict=True)
@@ -123,8 +125,8 @@ def _compute_target_owners(
     state: ClusterState, owners: list[int], emptied: Mapping[GroupId, GroupId], *, evens: bool
 ) -> list[int]:
     """Returns, for each slot, the group that should own it. ``owners`` has the current owners. ``emptied``
-    maps each group that is being removed to the group that gets its slots, or to 0 if all share them.
-    ``evens`` says whether an even spread of all slots was requested."""
+    maps each group that is being removed to the group that gets its slots, or to 0 if all remaining groups
+    share those slots. ``evens`` says whether an even spread of all slots was requested."""
     staying = [group for group in state.placements if group != SYSTEM_GROUP and group not in emptied]
     if not staying:
         return owners
@@ -145,7 +147,7 @@ def _compute_target_owners(
 
 def _consolidate_moves(owners: list[int], wanted: Sequence[int]) -> list[int]:
     """Rearranges a planned assignment of slots so that it takes fewer moves. ``owners`` has each slot's
-    current group, ``wanted`` its planned group, and the result its new planned group.
+    current group, and ``wanted`` has its planned group. Returns the new planned group of each slot.
 
     Each group ends up with as many slots as in ``wanted``, but gives its slots to only a few other groups. So
     a move has hundreds of slots, not tens.

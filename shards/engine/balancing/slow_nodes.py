@@ -1,4 +1,5 @@
-"""Detects slow nodes, for both ``status`` and the balancer, and drains the host of one slow node at a time.
+"""Detects slow nodes, for both ``status`` and the balancer. Also plans to drain a slow node's host, so that
+the host leads no groups. Only one host is drained at a time.
 
 A node is slow if it was far worse than the median node of the other hosts in nearly all recent periods
 (``delays.py``). So a short pause does not count, and if all nodes are equally slow, none is flagged.
@@ -25,13 +26,13 @@ SLOW_PERIODS_MIN: Final = PERIODS - 1
 SLOWDOWN_FACTOR: Final = 5
 SYNC_MS_MIN: Final = 50
 WAITING_MIN: Final = 400
-"""A node counts as starved of CPU only if it waits for a CPU for at least this many thousandths of the
-time."""
+"""The threshold for CPU starvation, in thousandths of the elapsed time. A node counts as starved only if it
+spends at least this share of its time waiting for a CPU."""
 HOLD_S: Final = 600
 DOUBLINGS_MAX: Final = 4
 FORGET_S: Final = 86_400
-"""If no host was drained for this long, the next drain lasts only ``HOLD_S`` again, rather than a multiple of
-it."""
+"""If no host was drained for this long, the duration of a drain is reset to ``HOLD_S``. Otherwise it doubles
+with each drain."""
 _REPORT_VALID_MS: Final = 3 * PERIOD_MS
 
 
@@ -45,7 +46,7 @@ class SlowNodes:
         self._calm_since_ms = 0
         self._drained: list[NodeId] = []
         self._judged_from_ms: Final[dict[NodeId, int]] = {}
-        """For each node whose drain has ended: the time from which it may count as slow again. Until then,
+        """Maps each node whose drain has ended to the time from which it may count as slow again. Until then,
         its reports still include periods from before the drain ended."""
         self.causes: dict[NodeId, str] = {}
         """Why each slow node is slow."""
@@ -62,8 +63,8 @@ class SlowNodes:
         self._mark, self.causes, self.calm_s = None, {}, 0.0
 
     def detect_ended_drain(self, now_ms: int, state: ClusterState) -> None:
-        """Detects nodes that may lead again after the balancer had drained them (taken their leaderships
-        away) for being slow. Their latency measurements from before then are ignored. Every node calls this
+        """Detects that the balancer has stopped draining a slow node, so that the node may lead groups again.
+        The node's latency measurements from before that time are then ignored. Every node calls this
         regularly, since the end of a drain may make it the leader of group 0."""
         drained = nodes_on_same_hosts(state, [read_slow_mark(state).node])
         for node in self._drained:
@@ -95,9 +96,9 @@ class SlowNodes:
 
 
 def find_slow(hosts: Mapping[NodeId, str], reports: Mapping[NodeId, Sequence[Period]]) -> dict[NodeId, str]:
-    """Returns the nodes that wait far longer for their disk or a CPU than the nodes on other hosts, each with
-    an explanation for operators. ``hosts`` maps every node that should have reported to its host's name.
-    ``reports`` has each node's recent measurements."""
+    """Finds the slow nodes. A node is slow if it waits far longer for its disk or for a CPU than the nodes on
+    other hosts do. Returns an explanation for operators for each slow node. ``hosts`` maps every node that
+    should have reported to its host's name. ``reports`` has each node's recent measurements."""
     medians = {node: _median(periods) for node, periods in reports.items()}
     causes: dict[NodeId, str] = {}
     for node, median in medians.items():
@@ -129,9 +130,10 @@ def _median(periods: Sequence[Period]) -> Period:
 
 
 def _is_starved(period: Period, baseline: Period) -> bool:
-    """Whether a node with the measurements ``period`` is starved of CPU, compared with the other nodes'
-    median ``baseline``. Where all nodes compete for CPUs, the busiest waits longest. So a starved node must
-    also wait far longer than the others for each second of CPU time that it gets."""
+    """Returns whether a node is starved of CPU. ``period`` has the node's measurements, and ``baseline`` has
+    the median of the other nodes. A long wait alone proves little: if all nodes compete for CPUs, the busiest
+    node waits longest. So a starved node must also wait far longer than the others for each second of CPU
+    time that it gets."""
     if period.waiting < max(WAITING_MIN, 2 * period.running, 3 * baseline.waiting // 2):
         return False
     return period.waiting * max(1, baseline.running) >= SLOWDOWN_FACTOR * baseline.waiting * max(

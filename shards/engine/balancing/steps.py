@@ -32,11 +32,12 @@ class Observations(NamedTuple):
     """The planner's input besides the cluster's state, as the leader of group 0 observes it."""
 
     away_s: Mapping[NodeId, float]
-    """The nodes that are not connected, and for how long."""
+    """Maps each disconnected node to the seconds for which it has been disconnected."""
     voters: Mapping[GroupId, int] | None
-    """For each group, a checksum of its voters as its leader reported them: the sum of their replica ids, or
-    0 during a membership change. The planner leaves a group alone if it has not reported, or if the sum does
-    not match its placement. None assumes that all groups match their placements."""
+    """Maps each group to the checksum of its voters that its leader has reported. The checksum is the sum of
+    their replica ids, or 0 during a membership change. The planner does not change a group that has not
+    reported, or whose checksum does not match its placement. If this field is None, the planner assumes that
+    all groups match their placements."""
     load: Mapping[GroupId, int]
     """Each group's calls per second. Idle groups are omitted."""
     slow: Mapping[NodeId, str] = MappingProxyType({})

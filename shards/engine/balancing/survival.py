@@ -1,8 +1,8 @@
 """Computes a placement's fault tolerance: how many nodes, hosts and zones may fail.
 
 A group survives a failure if a majority of its voters is still up afterwards. The planner uses this measure
-to choose between steps, commands base their warnings on it, and ``status`` reports it. Hosts without a zone
-count as one zone.
+to choose between steps, command-line tools base their warnings on it, and ``status`` reports it. Hosts
+without a zone count as one zone.
 """
 
 from __future__ import annotations

@@ -15,8 +15,9 @@ RECHECK_INTERVAL_MS: Final = 100
 REQUEST_EXPIRY_MS: Final = 5000
 """A request for disk space expires if its sender has not repeated it for this long."""
 CAUTION_PERIOD_MS: Final = 600_000
-"""For this long after a copy has run out of disk space, it is admitted again only if there is more free space
-than it requests. During this time, the store also reclaims the space of deleted rows sooner."""
+"""How long the node stays cautious after a copy has run out of disk space. During this time, it admits that
+copy again only with a safety margin of free space. The store also reclaims the space of deleted rows
+sooner."""
 SHOWN_MAX: Final = 256
 
 

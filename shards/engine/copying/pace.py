@@ -9,8 +9,8 @@ ROW_COST_BYTES: Final = 768
 """The rate limit charges this many extra bytes for each row, since small rows take more CPU time than their
 size suggests."""
 _CATCH_UP_US: Final = 2000
-"""Work that starts late may catch up on at most this much lost time. This is needed because a node never
-wakes exactly on time."""
+"""If work starts late, it may exceed the rate limit to make up for at most this much lost time. This is
+needed because a node never wakes exactly on time."""
 
 
 class Pace:

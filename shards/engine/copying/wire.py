@@ -20,8 +20,8 @@ class Stage:
     """The size is not known yet, so the request only announces that a copy will come."""
     MEASURED: Final = 1
     STARTED: Final = 2
-    """All nodes have granted the request. Until then, a node may give the disk space to a more urgent
-    copy."""
+    """All receiving nodes have granted the request, and the copy is running. Before this stage, a node may
+    still give the disk space to a more urgent copy."""
     ENDED: Final = 3
 
 
@@ -29,7 +29,7 @@ class SpaceRequest(NamedTuple):
     """A sender's request for disk space for one snapshot or slot move, with the progress of that copy."""
 
     number: int
-    """Identifies the copy among those of the same sender."""
+    """The request's id, which is unique among the copies of one sender."""
     stage: int
     group: GroupId
     """The group that gets the rows."""
