@@ -52,12 +52,12 @@ class CounterMap(KeyedHandle):
     negative, and a number that becomes 0 stays until :meth:`remove` or :meth:`remove_zeros`.
 
     As a multiset, a key is an element and its number says how often it is there. :meth:`add_many` adds
-    elements, :meth:`discard` takes some away but never more than there are, :meth:`total` counts all of them,
-    and :meth:`most_common` lists the most frequent ones.
+    elements, :meth:`discard` removes copies of an element but never goes below 0, :meth:`total` counts all of
+    them, and :meth:`most_common` lists the most frequent ones.
 
-    It has 16 partitions, unless ``partitions`` (1 to 1,024) or ``pinned`` (one) says otherwise when it is
-    created. Each key lives in one of them, by its hash. Calls about one key are linearizable. A call about
-    several keys is atomic within a partition at most.
+    A counter map has 16 partitions by default. When you create it, ``partitions`` sets another count (1 to
+    1,024), and ``pinned`` gives it a single partition. The hash of a key selects its partition. Calls about
+    one key are linearizable. A call about several keys is at best atomic within each partition.
 
     Watches report ``put`` with the new number, ``removed`` and ``cleared``.
 
@@ -181,8 +181,8 @@ class CounterMap(KeyedHandle):
         """Adds a number to each key of a mapping, or 1 for each element of another iterable, like
         ``collections.Counter.update``.
 
-        A command changes up to 150 keys of one partition, all of them or none. Raises OverflowRefused like
-        :meth:`add`. If the call fails, some commands may have taken effect."""
+        The call is split into commands. Each command atomically changes up to 150 keys of one partition.
+        Raises OverflowRefused like :meth:`add`. If the call fails, some commands may have taken effect."""
         if not isinstance(counts, Mapping):
             counts = Tally(counts)
         encoded_keys = [encode_key(key) for key in counts]
@@ -219,8 +219,8 @@ class CounterMap(KeyedHandle):
         return int(NUMBER.unpack(answer.result)[0]) if answer.code == Code.OK else None
 
     async def remove_zeros(self) -> int:
-        """Removes all entries whose number is 0 and returns how many. The time that it takes depends only on
-        how many such entries there are. A command removes up to 150 entries of one partition."""
+        """Removes all entries whose number is 0 and returns how many. The duration depends only on the number
+        of such entries. Each command removes up to 150 entries of one partition."""
 
         async def sweep(partition: int) -> int:
             removed = 0
@@ -271,7 +271,8 @@ class CounterMap(KeyedHandle):
         self, limit: int | None = None, *, read: ReadLevel | None = None
     ) -> AsyncIterator[tuple[Key, int]]:
         """Iterates over keys and numbers with ``async for``, the highest number first, and ends after
-        ``limit`` entries (None: all). It reads only what it returns, and a page of each partition.
+        ``limit`` entries (None: all). It reads only the entries that it returns, plus one page of each
+        partition.
 
         Each page is read atomically. An entry whose number changes meanwhile may come twice or not at
         all."""

@@ -60,7 +60,7 @@ class Candidate(Generic[V]):
     """A candidate in an election; the leader is also a candidate."""
 
     id: int
-    """Identifies this candidacy: the revision at which it began."""
+    """The id of this candidacy. It is the revision at which the candidacy began."""
     session: int
     """The number of the candidate's session in the election's group."""
     data: V
@@ -77,7 +77,8 @@ class Leadership(Generic[V]):
     term: int
     """The leader's fencing token, which grows with each leader; 0 if there is no leader."""
     candidates: tuple[Candidate[V], ...] = ()
-    """The waiting candidates in their order. Only :meth:`Election.leadership` fills it."""
+    """The waiting candidates, in the order in which they would lead. Only :meth:`Election.leadership` fills
+    this field."""
 
 
 _NO_LEADER: Final[Leadership] = Leadership(None, 0)
@@ -94,11 +95,11 @@ def _decode_candidate(codec: Codec, content: bytes) -> Candidate:
 
 
 class Term(Fence):
-    """The leadership of this client, until it resigns, loses its lease or is deposed.
+    """This client's term as the leader. It lasts until the client resigns, loses its lease or is deposed.
 
-    ``async with term:`` runs a block and then resigns. The block is cancelled if the lease is lost, which
-    raises SessionLost, or if another client deposes this one, which raises Deposed. A term can be entered
-    once.
+    ``async with term:`` runs a block and then resigns. If the lease is lost, the block is cancelled and
+    SessionLost is raised. If another client deposes this leader, the block is cancelled and Deposed is
+    raised. A term can be entered once.
     """
 
     WHAT = "the leadership of"
@@ -192,22 +193,23 @@ def _build_event_shape(codec: Codec) -> EventShape:
 
 
 class Election(WatchedHandle, Generic[V]):
-    """One leader at a time among all clients that campaign. Candidates lead in the order in which they came.
+    """Elects one leader at a time among all clients that campaign. Candidates lead in the order in which they
+    arrived.
 
     ``async with client.election("name").campaign("node-1") as term:`` waits until this client leads, then
-    runs the block. The block is cancelled if the client cannot reach the cluster for its session timeout,
-    which raises SessionLost, or if another client ends the term, which raises Deposed; an error that the
-    block raises itself takes precedence. Leaving the block resigns. In a cancelled block that may take up to
-    a second.
+    runs the block. If the client cannot reach the cluster for its session timeout, the block is cancelled and
+    SessionLost is raised. If another client ends the term, the block is cancelled and Deposed is raised. An
+    error that the block raises itself takes precedence. Leaving the block resigns. If the block was
+    cancelled, resigning may take up to a second.
 
     ``term.term`` is the fencing token. Send it along with the leader's requests, and have their receivers
-    reject lower ones: only that stops a previous leader that does not know yet that it was replaced.
+    reject lower tokens. Nothing else can stop a previous leader that does not yet know it was replaced.
 
-    A client may campaign several times at once; each is a candidate of its own. :meth:`observe` follows the
-    leaders.
+    A client may campaign several times at once; each campaign is a separate candidate. :meth:`observe`
+    reports each change of leader.
 
     The cluster removes an election without candidates 15 to 16 minutes after its last use. A watch or
-    :meth:`observe` counts as a use. Tokens keep growing.
+    :meth:`observe` counts as a use. Fencing tokens keep growing after a removal.
 
     <!-- runnable -->
     ```python
@@ -248,7 +250,7 @@ class Election(WatchedHandle, Generic[V]):
 
     def campaign(self, data: V | None = None) -> AbstractAsyncContextManager[Term]:
         """Campaigns and leads for an ``async with`` block; see :class:`Election`. ``data`` is a value of at
-        most 64 KiB that other clients see. Entering the block raises what :meth:`stand` does."""
+        most 64 KiB that other clients see. Entering the block raises the same errors as :meth:`stand`."""
         return _Campaign(self, encode_data(self._codec, data))
 
     @single_request(WAIT)
@@ -257,8 +259,8 @@ class Election(WatchedHandle, Generic[V]):
         it is released or lost. :meth:`campaign` combines this call with an ``async with`` block.
 
         Raises SessionLost if the lease is lost while waiting, Deposed if the candidate is evicted, and
-        Overloaded if there are too many candidates. A cancelled call leaves no candidate behind, which may
-        take up to a second.
+        Overloaded if there are too many candidates. If the call is cancelled, its candidate is removed within
+        a second.
         """
         return await self._stand(encode_data(self._codec, data))
 
@@ -273,8 +275,8 @@ class Election(WatchedHandle, Generic[V]):
         return term
 
     async def resign(self) -> bool:
-        """Ends every term won through this handle, and returns whether there was one. Their ``async with``
-        blocks keep running."""
+        """Ends every term that was won through this handle. Returns whether any term was ended. The terms'
+        ``async with`` blocks keep running."""
         refuse_in_transaction(self._port, "it may end several terms: use resign() of the term")
         return any([await term.release() for term in list(self._terms)])
 
@@ -316,8 +318,8 @@ class Election(WatchedHandle, Generic[V]):
 
     def observe(self) -> AsyncGenerator[Leadership[V], None]:
         """Yields the current leadership and then every change of it, for ``async for``. ``leader`` is None
-        while there is no leader. Wrap it in ``contextlib.aclosing`` if you leave the loop early. Raises
-        what watches do."""
+        while there is no leader. Wrap the generator in ``contextlib.aclosing`` if you leave the loop early.
+        Raises the same errors as a watch."""
         position: Position | None = None
         last_yielded: Leadership[V] | None = None
         known_revision = 0
@@ -350,8 +352,8 @@ class Election(WatchedHandle, Generic[V]):
         return self._watch(position=position, progress=progress, buffer_bytes=buffer_bytes)
 
     async def anoint(self, candidate: Candidate | int) -> bool:
-        """Makes a candidate the leader at once, and deposes the current one. Returns False if the candidate
-        has left the election, as :meth:`promote`, :meth:`demote` and :meth:`evict` do."""
+        """Makes a candidate the leader at once, and deposes the current leader. Returns False if the
+        candidate has left the election, as :meth:`promote`, :meth:`demote` and :meth:`evict` do."""
         return await self._send_for_candidate(Op.ANOINT, candidate)
 
     async def promote(self, candidate: Candidate | int) -> bool:
@@ -359,11 +361,13 @@ class Election(WatchedHandle, Generic[V]):
         return await self._send_for_candidate(Op.PROMOTE, candidate)
 
     async def demote(self, candidate: Candidate | int) -> bool:
-        """Makes a candidate the last to lead. If it leads, it is deposed."""
+        """Moves a candidate to the end of the queue of candidates. If the candidate is the leader, it is
+        deposed."""
         return await self._send_for_candidate(Op.DEMOTE, candidate)
 
     async def evict(self, candidate: Candidate | int) -> bool:
-        """Removes a candidate, whose campaign raises Deposed. If it leads, it is deposed."""
+        """Removes a candidate from the election. Its campaign raises Deposed. If the candidate is the leader,
+        it is deposed."""
         return await self._send_for_candidate(Op.EVICT, candidate)
 
     async def _send_for_candidate(self, op: int, candidate: Candidate | int) -> bool:

@@ -5,9 +5,9 @@ command that granted it. Readers check whether the session is alive, so the log 
 its leadership at once. Candidates wait in a queue (see ``line.py``), ordered by a rank that PROMOTE and
 DEMOTE change. A candidate's id is the revision at which it began to campaign.
 
-The command that ends a term makes the first candidate with a living session the leader. If it meets many
-candidates of ended sessions, a timer continues. A leader learns that it was deposed from the deferred reply
-to ATTEND.
+The command that ends a term makes the first candidate with a living session the leader. If it has to skip
+many candidates of ended sessions, a timer continues the search. A leader learns that it was deposed from the
+deferred reply to ATTEND.
 """
 
 from __future__ import annotations
@@ -121,8 +121,8 @@ def _remove_candidate(ctx: Context, entry: WaitQueueEntry) -> None:
 
 
 def _install_leader(ctx: Context, state: _State, session: int, id_and_data: bytes) -> bytes:
-    """Makes a candidate the leader; ``id_and_data`` has its id and data. Returns the answer to its
-    CAMPAIGN."""
+    """Makes a candidate the leader. ``id_and_data`` has the candidate's id and data. Returns the answer to
+    the candidate's CAMPAIGN command."""
     term = ctx.revision
     if term <= state.term:
         raise InvariantViolation(f"an election's term {term} after {state.term}")
@@ -135,7 +135,8 @@ def _install_leader(ctx: Context, state: _State, session: int, id_and_data: byte
 
 
 def _depose(ctx: Context, state: _State) -> _State:
-    """Ends the current term, answers its ATTEND, and gives up the hold on the leader's session."""
+    """Ends the current term. Answers the leader's pending ATTEND command, which notifies the leader, and
+    releases the hold of the leader's session."""
     if state.attends:
         ctx.answer(state.attends, OK)
     ctx.unhold(state.session)
@@ -143,8 +144,8 @@ def _depose(ctx: Context, state: _State) -> _State:
 
 
 def _elect(ctx: Context, state: _State) -> None:
-    """Makes the first candidate with a living session the leader, or arms a timer to continue the search.
-    Emits ``VACANT`` if there is none."""
+    """Makes the first candidate with a live session the leader. Arms a timer if the search is too long for
+    one command. Emits ``VACANT`` if there is no such candidate."""
     if not ctx.begin_holder_change():
         _save(ctx, state._replace(session=0, attends=b""))
         return
@@ -418,7 +419,7 @@ class ElectionMachine(Machine):
             _save(ctx, state._replace(attends=b""))
 
     def claims(self, view: View) -> Iterator[Claim]:
-        """Yields the leader's claim, and then those of the waiting candidates by rank."""
+        """Yields the leader's claim, and then the claims of the waiting candidates, in rank order."""
         state = _load_state(view)
         if _has_leader(view, state):
             yield Claim(state.session, False, "", b"", state.term)
@@ -427,7 +428,8 @@ class ElectionMachine(Machine):
                 yield Claim(entry.session, True, "", b"", entry.sequence)
 
     def on_timer(self, ctx: Context, payload: bytes) -> None:
-        """Continues to search for a candidate with a living session."""
+        """Handles the timer that continues the search for the next leader, a candidate with a live
+        session."""
         state = _load_state(ctx)
         if not _has_leader(ctx, state):
             _elect(ctx, state)
@@ -438,8 +440,8 @@ class ElectionMachine(Machine):
         return [Release(Op.RESIGN, [state.term])] if state.session == session else []
 
     def session_ended(self, ctx: Context, session: int) -> bool:
-        """Ends an ended session's term, then removes a batch of its candidates. Returns True if none is
-        left."""
+        """Cleans up after an ended session. Ends its term if it was the leader, and then removes a batch of
+        its candidates. Returns True if no candidate of the session is left."""
         state = _load_state(ctx)
         if state.session == session:
             _elect(ctx, state)

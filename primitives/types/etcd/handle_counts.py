@@ -14,14 +14,15 @@ from quorate.primitives.types.etcd.wire import EtcdFlag, EtcdRange
 CACHED_RANGES_MAX: Final = 64
 """The maximum number of ranges in the cache."""
 ENTRIES_MIN: Final = 500
-"""A range with fewer entries is not cached."""
+"""The minimum number of entries in a range that is cached. Smaller ranges are cheap to count again."""
 BOUNDS_BYTES_MAX: Final = 4096
-"""A range with longer bounds is not cached."""
+"""The maximum total length of a cached range's start and end keys. A range with longer bounds is not
+cached."""
 _OPEN_END: Final = b"\x00"
 
 
 class RangeCountCache:
-    """A cache of how many entries recent listings have left to read."""
+    """Caches, for recent paged listings, the number of entries that remain after the last page."""
 
     __slots__ = ("_ranges",)
 
@@ -30,8 +31,8 @@ class RangeCountCache:
         """The revision, start, end and number of entries of each range, newest first."""
 
     def record_remainder(self, request: EtcdRange, after: bytes, total: int) -> None:
-        """Records that ``request``, which must name its revision, has ``total`` more entries beyond the key
-        ``after``."""
+        """Records that the range of ``request`` has ``total`` more entries beyond the key ``after``.
+        ``request`` must have an explicit revision."""
         is_reversed = request.flags & EtcdFlag.REVERSE
         key, end = (request.key, after) if is_reversed else (after + b"\x00", request.range_end)
         if total >= ENTRIES_MIN and len(key) + len(end) <= BOUNDS_BYTES_MAX:
@@ -47,11 +48,12 @@ class RangeCountCache:
         )
 
     def find_nearest(self, request: EtcdRange) -> tuple[int, bytes, bytes, int] | None:
-        """Finds a cached range that differs from ``request`` only in the bound that a listing advances.
+        """Finds a cached range that differs from ``request`` only in the bound that moves from page to page.
 
-        Returns its number of entries, the start and the end of the difference between the two ranges, and a
-        sign: 1 to add the entries of the difference, -1 to subtract them. Returns None if there is no such
-        range.
+        Returns ``(count, start, end, sign)``, or None if there is no such range. ``count`` is the number of
+        entries in the cached range. ``start`` and ``end`` bound the keys that lie in only one of the two
+        ranges. ``sign`` is 1 if the entries with these keys must be added to ``count``, and -1 if they must
+        be subtracted.
         """
         is_reversed = request.flags & EtcdFlag.REVERSE
         bound = request.range_end if is_reversed else request.key
@@ -72,7 +74,8 @@ class RangeCountCache:
                 below = cached_bound, total
             elif cached_bound > bound and (above is None or cached_bound < above[0]):
                 above = cached_bound, total
-        # No exact match: the pages between the cached bound and this one were read at other nodes.
+        # There is no exact match. The client has read the pages between the cached bound and the requested
+        # bound from other nodes.
         if is_reversed:
             return None if above is None or bound <= request.key else (above[1], bound, above[0], -1)
         if below is None or (request.range_end != _OPEN_END and request.range_end <= bound):

@@ -1,4 +1,4 @@
-"""Client calls that wait until a lease of a key space has ended with all its entries.
+"""Client calls that wait until a key space's lease has ended, and all its entries are removed.
 
 A command removes only a batch of a lease's entries, and timers remove the others. These calls poll until
 that is done, which works at every feature level of the cluster.
@@ -37,7 +37,8 @@ async def wait_for_kv_lease(query: Query, lease: int) -> None:
 
 
 async def wait_for_etcd_lease(query: Query, lease: int) -> None:
-    """Waits until an ended lease of an etcd key space has no entries, or another lease has its id."""
+    """Waits until all entries of an ended etcd lease are removed. Also returns if a new lease has been
+    granted with the same id."""
     while _has_keys(await query(etcd_machine.QueryOp.LEASE_KEYS, [lease, 1], encode_keys(b""))):
         if await _lease_exists(query, lease):
             return

@@ -1,9 +1,9 @@
 """Completes the outcome of a transaction of an etcd key space.
 
-The cluster's answer may lack most of a long range, and the entries of a range that was removed at once. Each
-step's result must show the state when that step ran, and no revision names that state. But it equals the
-revision before the transaction plus the changes of the earlier steps. So the client reads that revision, and
-replays these changes on each page.
+The cluster's answer may be incomplete. It may omit most of a long range, or the entries that a large range
+deletion removed. Each step's result must show the state at the time of that step, and this state has no
+revision of its own. But it equals the state at the revision before the transaction, plus the changes of the
+earlier steps. So the client reads that revision, and replays these changes on each page.
 """
 
 from __future__ import annotations
@@ -35,9 +35,9 @@ from quorate.primitives.types.etcd.wire import (
 async def complete_outcome(
     transaction: EtcdTransaction, sent: TransactionAnswer, reading: Callable[[], RangeReader]
 ) -> EtcdOutcome:
-    """Reads the results that the cluster's answer left out, and returns the complete outcome. If that fails
-    after the transaction has changed something, it raises OutcomeUnknown, so that the caller does not retry
-    it."""
+    """Reads the results that the cluster's answer left out, and returns the complete outcome. If these reads
+    fail and the transaction has changed something, raises OutcomeUnknown, so that the caller does not retry
+    the transaction."""
     if not sent.is_bare and _is_complete(transaction, sent.outcome):
         return sent.outcome
     is_changed = has_changed(sent.outcome)
@@ -77,8 +77,8 @@ def _is_complete(step: Any, result: Any) -> bool:
 
 
 class _StepReplayer:
-    """Reconstructs the result of each step that a transaction ran, by replaying the earlier steps on the
-    state before the transaction."""
+    """Reconstructs the result of each step of a transaction. It starts from the state before the transaction,
+    and replays the earlier steps."""
 
     __slots__ = ("_changes", "_is_bare", "_reading", "_revision", "_revision_before")
 
@@ -128,12 +128,14 @@ class _StepReplayer:
         return result
 
     async def read_sorted_range(self, sorted_range: SortedRange) -> EtcdPage:
-        """Reads a sorted range as it is after the steps so far."""
+        """Reads a sorted range, including the changes of the transaction's steps that were replayed so
+        far."""
         return await read_sorted(sorted_range, self._reading, self._read, self._read)
 
     async def _read(self, request: EtcdRange, take: EntriesCallback | None = None) -> EtcdPage:
-        """Reads a range as it is after the steps so far. With ``take``, it passes the entries to that
-        function instead, and the returned page is meaningless."""
+        """Reads a range, including the changes of the transaction's steps that were replayed so far. If the
+        callback ``take`` is given, the entries are passed to it instead, and the returned page is
+        meaningless."""
         changes = [] if request.revision else [step for step in self._changes if _touches(step, request)]
         if not changes:
             request_at_revision = request._replace(revision=request.revision or self._revision_before)

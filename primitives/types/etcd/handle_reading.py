@@ -44,12 +44,13 @@ EntriesCallback = Callable[[Sequence[EtcdEntry]], object]
 PAGE_ENTRIES: Final = 2000
 """The maximum number of entries in one answer, so that a query does not block the node for long."""
 HOLD_S: Final = 1.0
-"""The interval at which a long read renews the hold that protects its revision from compaction."""
+"""The interval, in seconds, at which a long read sends HOLD. That command protects the read's revision from
+compaction."""
 ENTRY_BYTES: Final = 200
 """The estimated memory of an entry, without its key and value."""
 ATTEMPTS_MAX: Final = 5
-"""The maximum number of attempts of a read at the current revision, when compactions keep removing that
-revision during the read."""
+"""The maximum number of attempts for a read at the current revision. An attempt fails if a compaction removes
+its revision during the read."""
 _KEPT_QUERY_OPS: Final = {
     QueryOp.RANGE: QueryOp.RANGE_KEPT,
     QueryOp.COUNT: QueryOp.COUNT_KEPT,
@@ -87,9 +88,9 @@ async def read_page(
 
 
 class RangeReader:
-    """One read, which may take many queries. If its revision is compacted meanwhile, it continues as long as
-    the cluster keeps that revision; see ``machine_revisions.py``. After that, the methods raise Compacted and
-    set :attr:`is_overtaken`."""
+    """Performs one logical read, which may take many queries. If the read's revision is compacted meanwhile,
+    the read can continue for as long as the cluster still keeps that revision; see ``machine_revisions.py``.
+    After that, the methods raise Compacted and set :attr:`is_overtaken`."""
 
     __slots__ = (
         "_bytes",
@@ -121,11 +122,11 @@ class RangeReader:
         self._last_hold_s = 0.0 if command is None else anyio.current_time()
         self._is_compacted = False
         self.is_overtaken = False
-        """Whether the read's revision was removed during the read, as by a compaction."""
+        """Whether the read's revision was removed during the read, for example by a compaction."""
 
     async def ask(self, op: int, args: list[Any], body: bytes, kept_revision: int = 0) -> Answer | None:
-        """Sends a RANGE, COUNT or AT query. ``kept_revision`` is the revision of a read in progress, which
-        may have been compacted since; 0 for a new read."""
+        """Sends a RANGE, COUNT or AT query. If the query continues a read, ``kept_revision`` is that read's
+        revision, which may have been compacted since. It is 0 for a new read."""
         if not kept_revision:
             return await self._query(op, args, body)
         try:
@@ -177,9 +178,9 @@ class RangeReader:
             on_entries((await pages.next()).entries)
 
     async def range(self, request: EtcdRange, *, is_kept: bool = False) -> tuple[int, EtcdPage]:
-        """Reads a whole range, up to its limit. Returns the current revision and one page, whose ``after`` is
-        set only if the limit has cut it short. With ``is_kept``, even the first query accepts a compacted
-        revision that the cluster still keeps."""
+        """Reads a whole range, up to its limit. Returns the current revision, and all entries as one page.
+        The page's ``after`` is set only if the limit has cut the range short. With ``is_kept``, even the
+        first query accepts a compacted revision that the cluster still keeps."""
         limit, counts = request.limit, self._counts
         lists_all = not request.flags & EtcdFlag.COUNT_ONLY and not any(request[5:])
         counts_later = lists_all and (not limit or (counts is not None and counts.is_likely_cached(request)))
@@ -222,7 +223,8 @@ class RangeReader:
         return total if start == end else total + sign * await self.count(start, end, request.revision)
 
     async def count(self, key: bytes, range_end: bytes, revision: int) -> int:
-        """Counts the entries of a range at a revision, which may be compacted but must still be kept."""
+        """Counts the entries of a range at a revision. The revision may be compacted, as long as the cluster
+        still keeps it."""
         total = 0
         while key:
             answer = await self.ask(QueryOp.COUNT, [revision], encode_keys(key, range_end), revision)
@@ -253,7 +255,7 @@ class PageReader:
         """The revision that the pages show, once the first one was read."""
 
     async def next(self) -> EtcdPage:
-        """Reads the next page. It may be empty although others follow."""
+        """Reads the next page. A page may be empty even though more pages follow."""
         request = self._remaining_range
         body = encode_range(request._replace(limit=min(request.limit or PAGE_ENTRIES, PAGE_ENTRIES)))
         answer = await self._reading.ask(QueryOp.RANGE, [], body, self._kept_revision)
@@ -273,9 +275,9 @@ class PageReader:
 async def retry_if_compacted(
     new_reader: Callable[[int], RangeReader], read: Callable[[RangeReader], Awaitable[T]]
 ) -> T:
-    """Runs ``read``, and retries it if a compaction removes its revision while it runs. ``new_reader``
-    creates each attempt's :class:`RangeReader` from the number of earlier attempts. A read at an explicit
-    revision raises Compacted in its retry."""
+    """Runs ``read``, and retries it if a compaction removes its revision while it runs. ``new_reader`` gets
+    the number of earlier attempts, and creates the :class:`RangeReader` for the next attempt. If the read
+    names an explicit revision, the retry raises Compacted."""
     for attempt in range(ATTEMPTS_MAX):
         reading = new_reader(attempt)
         try:
@@ -287,8 +289,8 @@ async def retry_if_compacted(
 
 
 def request_for_removed(event: bytes, flags: int = 0) -> EtcdRange:
-    """Returns the request that reads the entries which a ``RANGE_REMOVED`` event has removed, at the previous
-    revision. ``event`` is the event's value."""
+    """Builds the request that lists the entries which a range deletion has removed. The request reads the
+    range at the revision before the deletion. ``event`` is the value of the ``RANGE_REMOVED`` event."""
     start, end = decode_range(event[HEAD.size :])
     return EtcdRange(start, end or b"\x00", HEAD.unpack_from(event)[0] - 1, flags=flags)
 

@@ -1,7 +1,7 @@
 """Determines which entries a range deletion has removed.
 
 The deletion's event has only the bounds, so a watch lists the range at the previous revision. But earlier
-steps of the same transaction may have removed some of these entries, and put others.
+steps of the same transaction may have removed some of these entries, or added new ones.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from quorate.primitives.types.etcd.wire import EtcdEntry, EtcdRange
 
 
 class EarlierSteps:
-    """The changes that the events of one revision have made so far."""
+    """Tracks the changes that the earlier steps of one transaction have made, as its watch events arrive."""
 
     __slots__ = ("_keys", "_overlapping", "_ranges")
 
@@ -28,8 +28,8 @@ class EarlierSteps:
         self._keys[key] = entry
 
     def remove(self, removed: EtcdRange) -> list[EtcdEntry]:
-        """Notes that a range was removed. Returns the entries that earlier steps had put there, in the
-        order of their keys."""
+        """Records that a range was removed. Returns the entries that earlier steps had put into that range,
+        in key order."""
         start, end = removed.key, removed.range_end
         self._overlapping = [
             other
@@ -47,8 +47,8 @@ class EarlierSteps:
         return sorted(put_entries)
 
     def is_untouched(self, key: bytes) -> bool:
-        """Returns whether an entry of the previous revision was still unchanged when the latest range was
-        removed."""
+        """Returns whether ``key`` was still unchanged when the latest range was removed. That means that no
+        earlier step of the transaction had put or removed it."""
         if key in self._keys:
             return False
         return not any(is_within(key, other.key, other.range_end) for other in self._overlapping)

@@ -3,7 +3,8 @@
 A command may scan only a limited number of entries, and its answer must fit into a frame. A transaction that
 exceeds these limits is refused and changes nothing. The client then sends it again *bare*, without its reads,
 and ``handle_moments.py`` reads their results afterwards. From feature level 9 on, a bare transaction also
-carries verdicts on its ranges: see ``machine_verdicts.py``.
+carries *verdicts*, the results of its range checks as the client has computed them: see
+``machine_verdicts.py``.
 """
 
 from __future__ import annotations
@@ -44,14 +45,14 @@ from quorate.primitives.wire.limits import REQUEST_BYTES_MAX
 from quorate.primitives.wire.records import U64, Answer
 
 WAIT_S: Final = 60.0
-"""How long a transaction waits for the rows of earlier removals to be cleaned up."""
+"""The maximum time, in seconds, that a transaction waits for the cleanup of earlier range deletions."""
 PAUSE_S: Final = 0.01
 PAUSE_S_MAX: Final = 0.25
 TRANSIENT_ERRORS: Final = (CLEANING, OUTDATED)
 """The error texts of temporary refusals, after which the transaction is retried."""
 _RANGES_MAX: Final = 2
-"""A read-only transaction with more ranges than this is sent as READ_LARGE, whose lower scan limit cuts the
-ranges short."""
+"""The maximum number of ranges in a read-only transaction that is sent as READ. With more ranges, it is sent
+as READ_LARGE, which has a lower scan limit and cuts the ranges short."""
 
 
 class TransactionAnswer(NamedTuple):
@@ -119,9 +120,10 @@ class Sender:
         query: Query | None = None,
         is_wide: bool = False,
     ) -> None:
-        """``reading`` creates the :class:`RangeReader` for each attempt of a read, from the number of earlier
-        attempts. With ``query``, a read-only transaction is sent as a query instead of a command. ``is_wide``
-        means that the caller limits the number of steps itself, and may permit more than etcd's default."""
+        """``reading`` gets the number of earlier attempts of a read, and creates the :class:`RangeReader` for
+        the next attempt. With ``query``, a read-only transaction is sent as a query instead of a command.
+        ``is_wide`` means that the caller limits the number of steps itself, and may permit more steps than
+        etcd's default."""
         self._command: Final = command
         self._reading: Final = reading
         self._query: Final = query
@@ -141,8 +143,8 @@ class Sender:
             is_large = self._allows_many_steps and (
                 len(transaction.then) > WIDTH_MAX or len(steps) > STEPS_MAX
             )
-        # Checks of a range's values are evaluated by the client: a command's limits count only entries, and
-        # comparing their values may read gigabytes.
+        # The client itself evaluates checks that compare the values in a range. A command's limits count only
+        # entries, so comparing their values in the cluster could read gigabytes.
         supports_large, is_bare = (
             True,
             any(check.target == EtcdTarget.VALUE for check in list_range_checks(transaction)),
@@ -193,8 +195,8 @@ class Sender:
         return answer or await self._command(command_op, args, body)
 
     async def _compute_verdicts(self, transaction: EtcdTransaction) -> tuple[int, bytes]:
-        """Evaluates the transaction's checks of ranges at the client, by reading these ranges. Returns the
-        revision that it read, and the encoded results (verdicts)."""
+        """Evaluates the transaction's range checks in the client, by reading their ranges. Returns the
+        revision at which they were read, and the encoded results (verdicts)."""
         checks = list_range_checks(transaction)
 
         async def judge(reading: RangeReader) -> tuple[int, bytes]:

@@ -1,11 +1,12 @@
 """Reads the first entries of a range, sorted by version, revision or value.
 
-The cluster lists entries only by key, so the client has to see the whole range. It keeps only the best
-entries so far, so its memory is proportional to the answer:
+The cluster lists entries only by key, so the client has to see the whole range. The client keeps only the
+entries that sort first so far, so its memory is proportional to the answer:
 
-- An order by version or revision reads no values at first, and then only those of the selected entries.
-- An order by value has to keep values that the answer may lack. If they exceed a budget, the client takes the
-  best ones that fit, and reads the range again for the next ones.
+- To sort by version or revision, the client first reads no values. It then reads only the values of the
+  selected entries.
+- To sort by value, the client must keep values, even if the answer omits them. If the values exceed a budget,
+  the client takes the first entries that fit, and reads the range again for the rest.
 """
 
 from __future__ import annotations
@@ -32,21 +33,22 @@ from quorate.primitives.types.etcd.wire import (
 )
 
 VALUE_BYTES_MAX: Final = 64 << 20
-"""The budget for the values that one pass keeps. It grows to the size of the values already in the answer."""
+"""The memory budget for the values that one pass over the range keeps. Once the answer's values exceed this
+size, their size becomes the budget."""
 SINGLE_READS_MAX: Final = 64
-"""The values of up to this many entries are read one by one. For more, it is faster to read the range
-again."""
+"""The maximum number of entries whose values are read one by one. For more entries, it is faster to read the
+range again."""
 
 Read = Callable[[EtcdRange], Awaitable[EtcdPage]]
 Scan = Callable[[EtcdRange, EntriesCallback], Awaitable[object]]
 _Rank = tuple[Any, int, EtcdEntry]
-"""An entry's sort key, followed by a number that breaks ties by key order, and the entry. An entry that comes
-earlier in the answer has a greater rank."""
+"""The position of an entry in the sorted order, as a tuple: the sort key, a number that breaks ties by key
+order, and the entry. An entry that comes earlier in the answer has a greater rank."""
 
 
 class SortedRange(NamedTuple):
-    """A range to sort, whose answer omits entries or values that the sorting needs. It can be a step of a
-    transaction."""
+    """A range request that the client must sort itself, because the cluster's answer would omit entries or
+    values that the sorting needs. It can be a step of a transaction."""
 
     asked: EtcdRange
     """The entries to choose from."""
@@ -101,7 +103,8 @@ class _TopEntries:
         self._heap: Final[list[_Rank]] = []
         self._seen = self._key_bytes = self._value_bytes = 0
         self.best_dropped_rank: _Rank | None = None
-        """The rank of the best entry that did not fit. Keeping a worse one would leave a gap."""
+        """The rank of the best entry that did not fit. Entries that rank below it must be dropped too, or the
+        result would have a gap."""
 
     def _sort_key(self, entry: EtcdEntry) -> Any:
         target, is_descending = self._sorted_range.target, self._sorted_range.is_descending
@@ -138,7 +141,7 @@ class _TopEntries:
             self._value_bytes += sign * len(rank[0])
 
     async def pop_all_in_order(self) -> tuple[list[EtcdEntry], _Rank | None]:
-        """Empties the heap. Returns its entries, best first, and the rank of the last one."""
+        """Empties the heap. Returns its entries, best first, and the rank of the last entry."""
         heap, entries = self._heap, []
         last_rank = heap[0] if heap else None
         has_values = self._sorted_range.has_values and self._sorted_range.target == EtcdTarget.VALUE
@@ -151,8 +154,8 @@ class _TopEntries:
 
 
 async def read_sorted(sorted_range: SortedRange, reading: RangeReader, read: Read, scan: Scan) -> EtcdPage:
-    """Reads a sorted range, and returns its entries in the requested order. ``read`` and ``scan`` must show
-    the same state each time."""
+    """Reads a sorted range, and returns its entries in the requested order. Every call of ``read`` and
+    ``scan`` must see the same state of the key space."""
     request, limit = sorted_range.asked, sorted_range.limit
     is_by_value = sorted_range.target == EtcdTarget.VALUE
     scan_request = request._replace(flags=0 if is_by_value else EtcdFlag.KEYS_ONLY)

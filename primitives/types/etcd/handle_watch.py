@@ -1,4 +1,5 @@
-"""The watches of etcd key spaces: an event for each key, with the revisions that etcd would have."""
+"""Implements watches on etcd key spaces. They report one event for each changed key, with revisions that are
+numbered as in etcd."""
 
 from __future__ import annotations
 
@@ -53,11 +54,11 @@ def _encode_entry(key: bytes, content: bytes) -> bytes:
 
 
 class EtcdChanges:
-    """A stream of an etcd key space's events, which starts after a given revision or else now. Implements
-    ``WatchPort``.
+    """A stream of an etcd key space's events. It starts after a given revision, or at the current revision if
+    none is given. Implements ``WatchPort``.
 
-    If a large range was removed at once, its keys are read at the revision before, so that each key gets its
-    own event."""
+    A large range deletion has only a single event. The stream then reads the range at the previous revision,
+    so that it can report an event for each key."""
 
     __slots__ = (
         "_earlier_steps",
@@ -81,8 +82,8 @@ class EtcdChanges:
         self._revision: Final = revision
         self._previous: Final[bool] = options["previous"]
         self._oldest_revision = 0
-        """The oldest readable revision, if the watch begins with it; otherwise 0. As in etcd, the events of
-        that revision have no previous entries."""
+        """The oldest readable revision, if the watch begins at exactly that revision; otherwise 0. As in
+        etcd, the events of that revision have no previous entries."""
         self._is_prefix: Final = options["key"] is None
         self._filter: Final[bytes] = (options["prefix"] if self._is_prefix else options["key"]) or b""
         self._ready: Final[deque[StreamEvent]] = deque()
@@ -191,7 +192,8 @@ class EtcdChanges:
         removal_events: list[StreamEvent] = []
         entries = EtcdEntries(self._port, self._ref, self._clip_to_filter(request), is_kept=True)
         previous_entries = [entry async for entry in entries]
-        # This changes state, so it must come after the last await: a cancelled call is repeated.
+        # This call changes state, so it must come after the last await. If this method is cancelled, it is
+        # run again.
         put_entries = self._earlier_steps.remove(request)
         for entry in merge(
             (entry for entry in previous_entries if self._earlier_steps.is_untouched(entry.key)), put_entries

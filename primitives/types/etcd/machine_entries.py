@@ -1,4 +1,5 @@
-"""Reads the entries of etcd key spaces: for answers, and for the checks of transactions."""
+"""Reads the entries of etcd key spaces, both to answer requests and to evaluate the checks of
+transactions."""
 
 from __future__ import annotations
 
@@ -35,8 +36,8 @@ _OPEN_END: Final = b"\x00"
 _EMPTY_PAGE: Final = PAGE.pack(0, 0)
 _NO_HEAD: Final = HEAD.pack(0, 0, 0, 0)
 _BUDGET_RESERVE: Final = 500
-"""A range in a transaction ends early when the scan budget falls below this, to leave some for later
-steps."""
+"""The part of a transaction's scan budget that is reserved for later steps. A range read ends early when the
+remaining budget falls below this."""
 
 
 def is_valid_bound(key: bytes) -> bool:
@@ -51,7 +52,7 @@ def end_of(range_end: bytes) -> bytes:
 
 
 def is_empty(key: bytes, range_end: bytes) -> bool:
-    """Returns whether the bounds leave no room for any key."""
+    """Returns whether the range from ``key`` to ``range_end`` cannot contain any key."""
     return range_end != _OPEN_END and range_end <= key
 
 
@@ -155,8 +156,8 @@ def read_range(
     view: View, request: EtcdRange, group_revision: int, passing: ScanBudget | None = None
 ) -> bytes:
     """Reads and encodes a page of a range, as it was at the Raft group's revision ``group_revision`` (0 for
-    the current state). A transaction gives its scan budget as ``passing``, which raises ``Busy`` when it is
-    exceeded."""
+    the current state). In a transaction, ``passing`` is the budget of rows to scan. Raises ``Busy`` if that
+    budget is exceeded."""
     flags = request.flags
     lists_entries, with_values = not flags & EtcdFlag.COUNT_ONLY, not flags & EtcdFlag.KEYS_ONLY
     if not request.range_end:

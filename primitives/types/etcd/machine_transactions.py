@@ -66,19 +66,21 @@ PUT_ROWS: Final = 6
 """The maximum number of rows that a put touches."""
 DELETE_ROWS: Final = 4
 ROWS_MAX: Final = ROWS_PER_COMMAND_MAX - 30
-"""The number of rows that all steps together may touch. The rest of the command's limit is for the revision,
-and for ranges that are removed at once."""
+"""The maximum number of rows that all steps of a transaction may touch together. The rest of the command's
+row limit is reserved for storing the revision and range tombstones."""
 _SCANNED_MAX: Final = 3000
-"""The number of entries that a command may scan."""
+"""The maximum number of entries that a command may scan."""
 _READ_MAX: Final = 20_000
-"""The number of entries that a read-only transaction may scan, unless it is a large one."""
+"""The maximum number of entries that a read-only transaction may scan. Large transactions have the lower
+limit ``_SCANNED_MAX``."""
 _CHECKED_MAX: Final = 1000
-"""The number of entries that a transaction's checks may scan. Beyond it, they use the verdicts that the
-client has computed."""
+"""The maximum number of entries that a transaction's checks may scan if the client has sent its own results
+for them (verdicts). Beyond this limit, the checks rely on those results."""
 LARGE_REMOVALS_MAX: Final = 256
-"""The number of range deletions that may wait for their cleanup after a large transaction."""
+"""The maximum number of range deletions that may be waiting for their cleanup after a large transaction."""
 _LARGE_SINGLES_MAX: Final = 1000
-"""A large transaction deletes this many entries of its ranges one by one, plus one for each range."""
+"""The limit on the entries that a large transaction deletes one by one for its range deletions. Each range
+adds one entry to the limit. A range that exceeds the limit is deleted by a range tombstone instead."""
 _ANSWER_BYTES_MAX: Final = 2 * REQUEST_BYTES_MAX
 _NONE_DELETED: Final = U64.pack(0)
 _PUT_FLAGS: Final = EtcdFlag.PREVIOUS | EtcdFlag.KEEP_VALUE | EtcdFlag.KEEP_LEASE
@@ -89,7 +91,7 @@ _RANGE_FLAGS: Final = EtcdFlag.KEYS_ONLY | EtcdFlag.COUNT_ONLY | EtcdFlag.REVERS
 
 
 def check(transaction: EtcdTransaction, width_max: int = WIDTH_MAX) -> None:
-    """Raises :class:`Refused` for a transaction that etcd refuses whatever the state is."""
+    """Raises :class:`Refused` if etcd would reject the transaction regardless of the stored data."""
     _check_steps(transaction, width_max)
     for steps in (transaction.then, transaction.otherwise):
         if len(steps) > 1 or (steps and type(steps[0]) is EtcdTransaction):
@@ -163,8 +165,8 @@ class _ChangedKeys:
 def _check_overlaps(steps: tuple[Any, ...]) -> _ChangedKeys:
     """Refuses steps that put a key twice, or that both put and remove it.
 
-    Like etcd, it misses two cases: a put into a deleted range that has no upper bound, and a nested
-    transaction that removes a key which an earlier nested one puts."""
+    Like etcd, this check misses two cases. The first is a put into a deleted range that has no upper bound.
+    The second is a key that one nested transaction puts and a later nested transaction removes."""
     changed = _ChangedKeys()
     for step in steps:
         if type(step) is EtcdDelete:
@@ -194,7 +196,7 @@ def _check_overlaps(steps: tuple[Any, ...]) -> _ChangedKeys:
 
 
 class _Plan:
-    """The steps of a transaction that will run."""
+    """The steps of a transaction that will run, as selected by its checks."""
 
     __slots__ = ("held", "steps", "within")
 
@@ -285,7 +287,8 @@ class _WriteRunner(_ReadRunner):
     def __init__(self, ctx: Context, budget: ScanBudget, verdicts: Verdicts | None) -> None:
         super().__init__(ctx, budget)
         self._verdicts: Final = verdicts
-        """The client's verdicts on the ranges of a large transaction, or None for an ordinary transaction."""
+        """The results that the client has computed for the range checks of a large transaction. None for an
+        ordinary transaction."""
         self._removals_max = REMOVALS_MAX
         self._ctx: Final = ctx
         self._revision: Final = etcd_revisions.current_revision(ctx) + 1
@@ -296,7 +299,7 @@ class _WriteRunner(_ReadRunner):
         self._is_single_key = False
         """Whether the transaction can change only one key, so that no END event is needed."""
         self._rows_left = 0
-        """The number of rows left for deleting the entries of ranges one by one."""
+        """The remaining row budget for range deletions that delete their entries one by one."""
 
     def prepare(self, plan: _Plan) -> None:
         """Checks that all steps can run, and computes their budget of rows. Raises :class:`Refused` if a step
@@ -399,8 +402,8 @@ class _WriteRunner(_ReadRunner):
             verdicts = self._verdicts
             if verdicts is None or not (rows or self.has_changed or verdicts.revision):
                 raise
-            # Deleting an empty range must not start a new revision. If another step has already changed
-            # something, it does no harm.
+            # Deleting an empty range must not start a new revision. So check for emptiness, unless another
+            # step has already started one.
             if not rows and not self.has_changed and verdicts.holds(make_emptiness_check(step)):
                 return _NONE_DELETED
         else:
@@ -448,7 +451,8 @@ def transact(ctx: Context, transaction: EtcdTransaction, verdicts: Verdicts | No
     was_cleaning = False
     if verdicts is not None:
         was_cleaning = count_pending_removals(ctx) > 0
-        ctx.allow_more_rows(LARGE_WIDTH_MAX // 2)  # Each range of an earlier revision may scan a row.
+        # Each read of a range at an earlier revision may scan one extra row.
+        ctx.allow_more_rows(LARGE_WIDTH_MAX // 2)
     try:
         plan = _make_plan(ctx, transaction, _budget_for_checks(budget, verdicts), verdicts)
         runner = _WriteRunner(ctx, budget, verdicts)

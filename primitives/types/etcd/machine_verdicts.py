@@ -1,9 +1,10 @@
 """Evaluates checks on ranges that have more entries than a command may scan.
 
 The client reads such a range beforehand, page by page at one revision, and sends a *verdict* with its
-transaction. The verdict names an entry that failed the check. If none failed, it names any entry, or no key
-if the range was empty. The command then reads only that entry and the keys that have changed since. If these
-do not decide the check, the command is refused, and the client reads the range again.
+transaction. The verdict names an entry that failed the check. If no entry failed, the verdict names an
+arbitrary entry of the range. If the range was empty, it names no key. The command then reads only that entry
+and the keys that have changed since. If these do not decide the check, the command is refused, and the client
+reads the range again.
 """
 
 from __future__ import annotations
@@ -32,8 +33,8 @@ FAILED: Final = b"\x01"
 """The first byte of a verdict which says that an entry failed the check. That entry's key follows."""
 OUTDATED: Final = "a range of the transaction has changed since it was read"
 CHANGES_MAX: Final = 5000
-"""The number of events after the verdicts' revision that a command may scan. A large event counts as
-several."""
+"""The maximum number of events that a command may scan to find the keys that changed after the client read
+its ranges. A large event counts as several."""
 _EVENT_BYTES: Final = 4096
 
 
@@ -43,8 +44,9 @@ def make_emptiness_check(step: EtcdDelete) -> EtcdCheck:
 
 
 def list_range_checks(transaction: EtcdTransaction) -> list[EtcdCheck]:
-    """Returns the checks that need a verdict, in order and without duplicates: each check of a range, and the
-    :func:`make_emptiness_check` of each range that a step may delete."""
+    """Lists the range checks that the client must evaluate for a large transaction, in order and without
+    duplicates. The list has each check of a range. For each range that a step may delete, it also has that
+    range's :func:`make_emptiness_check`."""
     checks: dict[EtcdCheck, None] = {}
     _collect_range_checks(checks, transaction)
     return list(checks)

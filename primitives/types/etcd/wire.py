@@ -15,10 +15,10 @@ from quorate.primitives.wire.records import U32, U64
 
 KEY_BYTES_MAX: Final = 60_000
 WIDTH_MAX: Final = 128
-"""The limit for each of a transaction's three lists: its checks, ``then`` and ``otherwise``. A nested
-transaction's limit is its parent's minus the length of the parent's longest list."""
+"""The maximum length of each of a transaction's three lists: its checks, ``then`` and ``otherwise``. For a
+nested transaction, the limit is the parent's limit minus the length of the parent's longest list."""
 STEPS_MAX: Final = 1024
-"""The total number of checks and steps in a transaction, including nested ones."""
+"""The maximum total number of checks and steps in a transaction, including those of nested transactions."""
 LARGE_WIDTH_MAX: Final = 4096
 LARGE_STEPS_MAX: Final = 3 * LARGE_WIDTH_MAX
 """The limit on the total number of checks and steps in a large transaction, in place of ``STEPS_MAX``.
@@ -26,12 +26,12 @@ LARGE_STEPS_MAX: Final = 3 * LARGE_WIDTH_MAX
 CLEANING: Final = "the entries of ranges that were removed just now are still being cleaned up"
 """The error text for a transaction that must be retried after a cleanup."""
 TOO_MANY_TO_COUNT: Final = (1 << 64) - 1
-"""Replaces the number of removed entries if there were too many to count. The client can count them at the
-previous revision."""
+"""A placeholder for the number of removed entries, if there were too many to count. The client can count them
+at the previous revision."""
 
 HEAD: Final = struct.Struct(">QQQq")
-"""An entry's numbers: mod revision, create revision, version and lease. In the event of a removal, all but
-the first are 0."""
+"""The layout of an entry's metadata: mod revision, create revision, version and lease. In a removal's watch
+event, all fields but the first are 0."""
 
 PUT_PART: Final = 17
 """The kind of the event for a put that may share its revision with other changes. An event of the kind
@@ -103,7 +103,7 @@ class EtcdRelation:
 
 
 class EtcdFlag:
-    """Options of steps. Add them to combine them."""
+    """Options of steps. To combine several options, add them up."""
 
     PREVIOUS: Final = 1
     """For puts and deletes: return the entry as it was before."""
@@ -137,10 +137,10 @@ class EtcdEntry(NamedTuple):
 
 
 class EtcdCheck(NamedTuple):
-    """A condition of a transaction. It compares the entry's field ``target`` (:class:`EtcdTarget`) by
-    ``relation`` (:class:`EtcdRelation`) with ``number`` or, for VALUE, with ``value``. A missing entry has 0
-    in all its numbers, and fails every check of its value. With ``range_end``, the check must hold for all
-    entries of the range."""
+    """A condition of a transaction. It compares one field of an entry with ``number``, or with ``value`` if
+    the field is VALUE. ``target`` (:class:`EtcdTarget`) selects the field, and ``relation``
+    (:class:`EtcdRelation`) the comparison. A missing entry has 0 in all its numbers, and fails every check of
+    its value. With ``range_end``, the check must hold for all entries of the range."""
 
     key: bytes
     target: int
@@ -200,7 +200,7 @@ class EtcdTransaction(NamedTuple):
 
 
 class PageFlag:
-    """Flags for the parts that the answer to a range leaves out."""
+    """Flags that say what a page of a range's answer leaves out."""
 
     FOLLOWS: Final = 1
     """More entries may follow the page's last one."""
@@ -235,7 +235,7 @@ class EtcdOutcome(NamedTuple):
     """The result of a transaction."""
 
     held: bool
-    """Whether all checks held."""
+    """Whether all checks of the transaction succeeded."""
     results: tuple[Any, ...]
     """The result of each step that ran. For a put, it is the previous :class:`EtcdEntry` or None. For the
     other steps, it is an :class:`EtcdDeleted`, :class:`EtcdPage` or :class:`EtcdOutcome`."""
@@ -379,7 +379,7 @@ class _Reader:
 
     def step(self, depth: int) -> Any:
         """Reads a step."""
-        kind = self.data[self.offset]  # An index beyond the end is a malformed request, too.
+        kind = self.data[self.offset]  # An IndexError here also counts as a malformed request.
         self.offset += 1
         if kind == _StepKind.PUT:
             flags, lease, size = _PUT.unpack_from(self.data, self.offset)
@@ -417,7 +417,7 @@ class _Reader:
 
 
 MALFORMED: Final = (ValueError, IndexError, struct.error)
-"""The errors of the functions that decode requests, besides :class:`Refused`."""
+"""The exception types that the request decoders raise for malformed data, besides :class:`Refused`."""
 
 
 def decode_transaction(data: bytes) -> EtcdTransaction:
@@ -429,7 +429,8 @@ def decode_transaction(data: bytes) -> EtcdTransaction:
 
 
 def decode_large(data: bytes) -> tuple[EtcdTransaction, list[bytes]]:
-    """Decodes a large transaction and the verdicts that follow it. Raises like :func:`decode_transaction`."""
+    """Decodes a large transaction, and the client's results for its range checks (verdicts), which follow it.
+    Raises like :func:`decode_transaction`."""
     reader = _Reader(data)
     reader.steps_left = LARGE_STEPS_MAX
     transaction = reader.read_transaction(WIDTH_MAX)
@@ -441,8 +442,8 @@ def decode_large(data: bytes) -> tuple[EtcdTransaction, list[bytes]]:
 
 
 def decode_put(data: bytes) -> tuple[bytes, bytes, int] | None:
-    """Returns key, value and lease of a transaction that is a single put without flags, as most are; None for
-    any other, and for a malformed one."""
+    """Decodes a transaction that is a single put without flags, which is the most common case. Returns its
+    key, value and lease. Returns None for any other transaction, and for malformed data."""
     if data[:8] != _ONE_PUT or len(data) < _PUT_KEY_OFFSET:
         return None
     lease, size = _PUT_REST.unpack_from(data, 8)
@@ -545,8 +546,8 @@ def has_changed(result: Any) -> bool:
 
 
 def next_page_request(request: EtcdRange, page: EtcdPage, revision: int) -> EtcdRange | None:
-    """Returns the request for the page after ``page``, at the ``revision`` of the first page. Returns None if
-    nothing follows or the limit is reached."""
+    """Builds the request for the page after ``page``. ``revision`` is the revision of the first page, which
+    all pages must show. Returns None if nothing follows or the limit is reached."""
     entries_left = request.limit - len(page.entries)
     if not page.after or (request.limit and entries_left <= 0):
         return None

@@ -92,7 +92,7 @@ class Message(Generic[M]):
     """A message that a member received. Pass it to :meth:`Membership.acknowledge`."""
 
     number: int
-    """Identifies the message. It is the same when another member gets the message later."""
+    """The message's id. It stays the same if the message is later delivered to another member."""
     value: M
     """The value that was sent."""
 
@@ -104,7 +104,7 @@ class Reply(Generic[R]):
     id: Any
     """The id of the member that acknowledged it."""
     value: R
-    """The member's reply, None unless it gave one."""
+    """The member's reply, or None if the member gave no reply."""
 
 
 def _decode_member(codec: Codec, content: bytes) -> Member:
@@ -132,7 +132,7 @@ def _encode(codec: Codec, value: Any, description: str) -> bytes:
 
 
 class Membership(Held, Generic[V, M, R]):
-    """The membership of this client, until it leaves or loses its lease.
+    """This client's membership in a group. It lasts until the client leaves or loses its lease.
 
     ``async with membership:`` runs a block and then leaves the group. If the lease is lost, the block is
     cancelled and SessionLost raised. A membership can be entered once.
@@ -170,9 +170,10 @@ class Membership(Held, Generic[V, M, R]):
     async def receive(self) -> Message[M]:
         """Waits for the next message to this member or to any member, and returns it.
 
-        Acknowledge it when it is handled. If this client dies or leaves before that, a message to any member
-        goes to another member, and a message to this member waits for it to rejoin within its grace period.
-        So a message may be handled twice. A cancelled call leaves the message for the next call.
+        Acknowledge the message once you have handled it. This client may die or leave before that. A message
+        to any member then goes to another member. A message to this particular member is kept during the
+        member's grace period, in case it rejoins. So a message may be handled twice. A cancelled call leaves
+        the message for the next call.
         """
         answer = self._raise_if_ended(
             await self._port.command(self._ref, Op.RECEIVE, [self.token], deferred=True)
@@ -181,8 +182,8 @@ class Membership(Held, Generic[V, M, R]):
         return Message(number, self._group._message_codec.read(answer.result[RECEIVED.size :]))
 
     def messages(self) -> AsyncIterator[Message[M]]:
-        """Iterates over the messages as :meth:`receive` returns them, with ``async for``. Ends when the
-        client leaves. It needs no closing."""
+        """Iterates over the messages as :meth:`receive` returns them, with ``async for``. The iteration ends
+        when the client leaves the group. The iterator does not have to be closed."""
         return _MessageIterator(self)
 
     @single_request(WRITE)
@@ -204,7 +205,7 @@ class Membership(Held, Generic[V, M, R]):
 
 
 _MEMBERSHIP_END_ERRORS: Final = (MembershipEnded, OutcomeUnknown, SessionClosing, SessionLost)
-"""The errors of a call whose membership is over, or about to be."""
+"""The errors that a call raises when its membership has ended, or is about to end."""
 
 
 class Registration(InterruptProtected, Generic[V, M, R]):
@@ -248,7 +249,8 @@ class Registration(InterruptProtected, Generic[V, M, R]):
 
     @single_request(WRITE)
     async def update(self, metadata: V) -> None:
-        """Replaces the metadata, also for later joins. If the call is cancelled, a later join may undo it."""
+        """Replaces the metadata. Later rejoins use the new metadata too. If this call is cancelled, a later
+        rejoin may restore the old metadata."""
         encoded = _encode(self._group._codec, metadata, "metadata")
         membership = None
         while True:
@@ -283,7 +285,8 @@ class Registration(InterruptProtected, Generic[V, M, R]):
             return False
 
     async def _wait_for_membership(self, ended: Membership[V, M, R] | None) -> Membership[V, M, R]:
-        """Waits for a membership other than ``ended``."""
+        """Waits until this client has an active membership, and returns it. The membership ``ended`` is known
+        to be over, and is never returned."""
         refuse_in_transaction(self._port, "it may wait for its next membership: use join()")
         while self._error is None:
             if self._membership is not None and self._membership is not ended and self.is_member:
@@ -357,15 +360,16 @@ def _build_event_shape(codec: Codec) -> EventShape:
 class Group(WatchedHandle, Generic[V, M, R]):
     """A group of clients that know each other: for service discovery, and for work among peers.
 
-    ``async with await client.group("web").join("web-1", {"port": 80}) as membership:`` is a member for a
-    block. All clients see the members and their metadata, and :meth:`watch` reports who joins and leaves. If
-    a client dies or cannot reach the cluster, the others see its member leave within its session timeout.
+    ``async with await client.group("web").join("web-1", {"port": 80}) as membership:`` makes this client a
+    member for the duration of the block. All clients see the members and their metadata, and :meth:`watch`
+    reports who joins and leaves. If a client dies or cannot reach the cluster, the others see its member
+    leave within its session timeout.
 
-    Members receive messages and acknowledge them: :meth:`send` to one, :meth:`send_any`, :meth:`send_all`.
-    Senders need not be members.
+    Members receive messages and acknowledge them. :meth:`send` addresses a specific member, :meth:`send_any`
+    any one member, and :meth:`send_all` every member. Senders need not be members.
 
-    In Python, ``type=`` is the class of the metadata. ``message_type=`` and ``reply_type=`` are those of
-    messages and replies.
+    In Python, ``type=`` is the class of the metadata. ``message_type=`` and ``reply_type=`` are the classes
+    of messages and replies.
 
     These are groups of your programs. A *Raft group* is something else: nodes that replicate a part of all
     data. On the command line, this type is ``quorate client-group``, and ``quorate group`` is about Raft
@@ -419,15 +423,15 @@ class Group(WatchedHandle, Generic[V, M, R]):
         lost.
 
         ``id`` names the member, and ``metadata`` is a value of at most 64 KiB that all clients see. If
-        another client is the member ``id``, the call waits until that one leaves. So a program that was
+        another client is the member ``id``, the call waits until that client leaves. So a program that was
         killed can be restarted with its id at once, and joins when its previous session has ended.
 
         ``grace``: if the lease is lost, the member stays in the group for this many seconds, marked as lost.
         If it joins again meanwhile, it gets the messages that wait for it. Without ``grace`` it leaves at
         once.
 
-        A cancelled call leaves no member behind, which may take up to a second. At a quota or on a full disk,
-        only a lost member can join, with metadata that is no larger.
+        If the call is cancelled, its member is removed within a second. While a quota is reached or a disk is
+        full, only a lost member can join, and its metadata must not grow.
         """
         refuse_in_transaction(self._port, "it may wait for the id: use try_join()")
         encoded = _encode(self._codec, metadata, "metadata")
@@ -463,10 +467,11 @@ class Group(WatchedHandle, Generic[V, M, R]):
     def register(
         self, id: Key, metadata: V | None = None, *, grace: Duration | None = None
     ) -> AbstractAsyncContextManager[Registration[V, M, R]]:
-        """Stays a member for a block: ``async with group.register("web-1", address):``. The block begins once
-        the member has joined, as by :meth:`join`, and the member leaves at its end.
+        """Keeps this client a member for the duration of a block: ``async with group.register("web-1",
+        address):``. The block begins once the member has joined, as with :meth:`join`. The member leaves when
+        the block ends.
 
-        If the lease is lost or the group deleted, the block continues, and the client joins again with the
+        If the lease is lost or the group is deleted, the block continues, and the client joins again with the
         latest metadata. Another client may take the id first, so the block does not exclude others as a lock
         does. If the client is closed or loses the right to write, the block and the registration's calls
         raise that error."""
@@ -474,7 +479,7 @@ class Group(WatchedHandle, Generic[V, M, R]):
         return MaintainedBlock(lambda: Registration(self, id, grace_ms, encoded))
 
     def cached(self) -> AbstractAsyncContextManager[CachedMap[Member[V]]]:
-        """Keeps the members in this process, by id: ``async with group.cached() as members:``. Like
+        """Caches the members in this process, by id: ``async with group.cached() as members:``. Like
         :meth:`members`, it includes lost members during their grace period. Otherwise it works like
         :meth:`Map.cached`."""
         return CacheContext(self, self.watch)
@@ -515,9 +520,9 @@ class Group(WatchedHandle, Generic[V, M, R]):
         """Sends a message of at most 64 KiB to a member, and waits until the member acknowledges it. Returns
         None if there is no such member, or if it leaves before acknowledging.
 
-        The members' :meth:`Membership.receive` delivers the messages to one member in the order in which they
-        were sent. If the call is cancelled, or the sender's lease is lost, a message that no member has
-        received is not delivered.
+        A member receives its messages from :meth:`Membership.receive` in the order in which they were sent.
+        If this call is cancelled or the sender's lease is lost, the message is dropped, unless the member has
+        already received it.
         """
         answer = await self._port.command(
             self._ref,
@@ -530,9 +535,9 @@ class Group(WatchedHandle, Generic[V, M, R]):
 
     @single_request(WAIT)
     async def send_any(self, value: M) -> Reply[R]:
-        """Sends a message to any one member, and waits until a member acknowledges it. It goes to the member
-        that has waited longest, and to another member if that one leaves before it acknowledges. Waits if
-        there is no member."""
+        """Sends a message to any one member, and waits until a member acknowledges it. The message goes to
+        the member that has waited longest. If that member leaves without acknowledging, it goes to another
+        member. If the group has no members, the call waits for one."""
         answer = await self._port.command(
             self._ref, Op.SEND_ANY, [], _encode(self._message_codec, value, "a message"), deferred=True
         )
@@ -545,8 +550,8 @@ class Group(WatchedHandle, Generic[V, M, R]):
     @single_request(WAIT)
     async def send_all(self, value: M) -> list[Reply[R]]:
         """Sends a message to every member that is not lost, and waits until each has acknowledged it or left.
-        Returns the replies. Each member gets a message of its own, 200 at a time, so two calls at the same
-        time may reach the members in different orders."""
+        Returns the replies. Each member gets a separate message, and 200 messages are sent at a time. So two
+        concurrent calls may reach the members in different orders."""
         refuse_in_transaction(self._port, "it waits for the members")
         _encode(self._message_codec, value, "a message")
         ids = [member.id async for member in self.members(read=LINEARIZABLE) if not member.is_lost]

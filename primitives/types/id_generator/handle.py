@@ -26,9 +26,9 @@ class IdGenerator(Handle):
     generator is deleted, a new generator with the same name continues after these numbers.
 
     The handle fetches ``block`` ids at once, by default 1,000, and :meth:`next` returns most of them without
-    waiting for the cluster. So keep the handle. Ids that it has not returned are lost with it, and ids of
-    several clients are not in the order of the calls. ``block=1`` gives ids without gaps, in the order of the
-    calls.
+    waiting for the cluster. So reuse the handle. If you discard it, the ids that it has fetched but not
+    returned are lost. Ids from different clients are not in the order of the calls. ``block=1`` gives ids
+    without gaps, in the order of the calls.
 
     <!-- runnable -->
     ```python
@@ -70,8 +70,8 @@ class IdGenerator(Handle):
     async def next(self) -> int:
         """Returns an id that no other call gets.
 
-        The call that takes the middle of a block fetches the next block, so that calls of other tasks need
-        not wait. If the call is cancelled, its id is not used.
+        When half of a block is used up, one call fetches the next block, so that other tasks need not wait.
+        If the call is cancelled, its id is not used.
         """
         refuse_in_transaction(self._port, "it takes ids from a stock in the client: use take(1)")
         if not self._ids_left:
@@ -87,7 +87,8 @@ class IdGenerator(Handle):
         else:
             self._blocks.popleft()
         if self._ids_left == self._block_size // 2 and self._ids_left and not self._is_fetching:
-            # This call already has its id. A later call that finds no ids left raises the error.
+            # Ignore an error, because this call already has its id. A later call that finds no ids left will
+            # raise it.
             with suppress(QuorateError):
                 await self._fetch_block()
         return block[0]
@@ -103,8 +104,9 @@ class IdGenerator(Handle):
 
     @single_request(WAIT)
     async def take(self, count: int) -> range:
-        """Returns ``count`` consecutive ids, which are higher than those of all calls that ended
-        before, apart from blocks that clients have fetched. Always waits for the cluster."""
+        """Returns ``count`` consecutive ids. They are higher than the ids of all calls that ended before.
+        However, a later :meth:`next` may still return a lower id from a block that its client has already
+        fetched. Always waits for the cluster."""
         n = _check_count(count, "count")
         answer = await self._port.command(self._ref, Op.TAKE, [n])
         first = int(U64.unpack(answer.result)[0])

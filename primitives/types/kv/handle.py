@@ -62,17 +62,17 @@ class KvHistory(NamedTuple):
 
 
 class Kv(PinnedHandle[V]):
-    """Entries by key, for programs that know etcd: transactions that compare and then write, reads at earlier
-    revisions, and leases.
+    """A key-value store for programs that know etcd. It offers transactions that compare and then write,
+    reads at earlier revisions, and leases.
 
     Keys and values are those of a map, and keys have the order of a sorted map. The whole key space is in one
     Raft group, so all calls take effect one after the other. Each change has a *revision*, a number that only
     grows. Revisions are not consecutive. The changes of a transaction have the same revision.
 
     Every earlier revision can be read until the history is compacted: with :meth:`compact`, or automatically
-    with :meth:`keep_history`. Without either, the history grows with every change. Reading an earlier
-    revision than the oldest one raises ``Compacted``, which names the oldest revision. So does reading a
-    revision from before the key space was created, such as one of a deleted key space of the same name.
+    with :meth:`keep_history`. Without either, the history grows with every change. Reading a compacted
+    revision raises ``Compacted``, which names the oldest readable revision. The same error is raised for a
+    revision from before the key space was created, for example from a deleted key space of the same name.
 
     Use a map where no transactions or earlier revisions are needed: it spreads its load over many groups.
 
@@ -132,8 +132,8 @@ class Kv(PinnedHandle[V]):
     async def get(
         self, key: Key, default: Any = None, *, revision: int | None = None, read: ReadLevel | None = None
     ) -> Any:
-        """Returns the value of ``key``, or ``default`` if there is no entry. With ``revision``, as it was at
-        that revision. Raises Unreadable if the stored bytes are not a valid value."""
+        """Returns the value of ``key``, or ``default`` if there is no entry. With ``revision``, returns the
+        value as it was at that revision. Raises Unreadable if the stored bytes are not a valid value."""
         entry = await self.entry(key, revision=revision, read=read)
         if entry is None:
             return default
@@ -146,8 +146,8 @@ class Kv(PinnedHandle[V]):
     async def entry(
         self, key: Key, *, revision: int | None = None, read: ReadLevel | None = None
     ) -> KvEntry[V] | None:
-        """Returns the entry of ``key`` with its revisions and its lease, or None. With ``revision``, as it
-        was at that revision."""
+        """Returns the entry of ``key`` with its revisions and its lease, or None. With ``revision``, returns
+        the entry as it was at that revision."""
         args = [encode_key(key), _revision_or_zero(revision)]
         answer = await self._port.query(self._ref, QueryOp.GET, args, read=read or self._read)
         if answer is None:
@@ -191,13 +191,14 @@ class Kv(PinnedHandle[V]):
     async def transact(
         self, checks: Iterable[Check], then: Iterable[AnyStep], otherwise: Iterable[AnyStep] = ()
     ) -> TransactionResult:
-        """Runs the steps of ``then`` if all ``checks`` hold, and those of ``otherwise`` if not, atomically.
-        Without checks it runs ``then``.
+        """Atomically runs the steps of ``then`` if all ``checks`` hold, and the steps of ``otherwise`` if
+        they do not. Without checks it runs ``then``.
 
         Steps are :class:`Put`, :class:`Remove` and :class:`Get`, and each sees what the earlier ones did. A
-        transaction has up to 128 checks and steps, 1 MiB of values and 8 ranges, from which it reads up to
-        1,000 entries. It raises TooLarge beyond that, CommandRefused if a lease has ended, and Overloaded for
-        a moment if thousands of entries of a range were removed just now. Then nothing has changed.
+        transaction may have up to 128 checks and steps, 1 MiB of values and 8 ranges. It may read up to 1,000
+        entries from its ranges. Raises TooLarge beyond these limits, and CommandRefused if a lease has ended.
+        Raises Overloaded for a short time after thousands of entries of a range were removed. After any of
+        these errors, nothing has changed.
 
             await kv.transact([Check("mode", revision=seen)], [Put("mode", "blue"), Put("by", "ann")])
         """
@@ -253,8 +254,9 @@ class Kv(PinnedHandle[V]):
         bound of None is open. ``limit`` is the maximum number of entries to return. ``reverse`` begins with
         the last entry.
 
-        All entries are shown as they were at one revision: ``revision``, or that of the first answer. They
-        are read in pages, so Compacted is raised if that revision is compacted meanwhile."""
+        All entries are shown as they were at one revision: ``revision`` if given, and otherwise the revision
+        of the first page. They are read in pages, so Compacted is raised if that revision is compacted
+        meanwhile."""
         bounds = Bounds.between(start, end)
         return Items(
             self._range(self._decode_item, bounds, revision, limit=limit, reverse=reverse, read=read)
@@ -287,8 +289,9 @@ class Kv(PinnedHandle[V]):
         reverse: bool = False,
         read: ReadLevel | None = None,
     ) -> AsyncIterator[Page[tuple[Key, KvEntry[V]]]]:
-        """Iterates over the pages of a range, or of a prefix: up to 1,000 keys and entries each, and 256 KiB.
-        All pages show the same revision, ``page.position.revision(0)``. An empty range has one page."""
+        """Iterates over the pages of a range, or of a prefix. Each page has up to 1,000 pairs of key and
+        entry, and up to 256 KiB. All pages show the same revision, ``page.position.revision(0)``. An empty
+        range has one page."""
         bounds = Bounds.from_options(start, end, prefix)
         return self._range(
             lambda key, row: (read_key(key), decode_entry(self._codec, row)),
@@ -344,8 +347,8 @@ class Kv(PinnedHandle[V]):
         revision: int | None = None,
         read: ReadLevel | None = None,
     ) -> int:
-        """Returns the number of all entries, or of those in a range or with a prefix, now or at
-        ``revision``."""
+        """Counts the entries: all of them, those in a range, or those with a prefix. With ``revision``,
+        counts them as they were at that revision."""
         bounds, fixed_revision = Bounds.from_options(start, end, prefix), _revision_or_zero(revision)
         for _ in range(0 if fixed_revision else _ATTEMPTS_MAX - 1):
             # A compaction has removed the revision that was being counted, so start again at the current one.
@@ -374,7 +377,8 @@ class Kv(PinnedHandle[V]):
         many there are. Returns whether there were any. Raises ValueError without an argument: see
         :meth:`clear`.
 
-        Watches report up to eight entries one by one, and more of them as one ``range_removed`` event."""
+        If at most eight entries are removed, watches get one event for each. Otherwise they get a single
+        ``range_removed`` event."""
         Bounds.for_removal(start, end, prefix)
         result = await self.transact([], [Remove(start=start, end=end, prefix=prefix)])
         return result.results[0] is True
@@ -386,22 +390,24 @@ class Kv(PinnedHandle[V]):
     # --- Leases ---------------------------------------------------------------------------------------
 
     async def grant(self, ttl: Duration | None = None) -> KvLease:
-        """Returns a new lease, for entries that are removed when it ends. Without ``ttl`` it lasts as long as
-        this client's session; otherwise it ends ``ttl`` seconds after the last :meth:`KvLease.renew`.
+        """Returns a new lease. Entries that are put with the lease are removed when it ends. Without ``ttl``,
+        the lease lasts as long as this client's session; otherwise it ends ``ttl`` seconds after the last
+        :meth:`KvLease.renew`.
 
             async with await kv.grant() as lease:
                 await kv.put("servers/a", "10.0.0.1:80", lease=lease)
                 ...
 
-        A cancelled call leaves no lease of the session behind. Raises SessionLost if the session is lost
-        meanwhile."""
+        If a call without ``ttl`` is cancelled, its lease is removed. Raises SessionLost if the session is
+        lost meanwhile."""
         ttl_ms = to_ttl_ms(ttl)
         answer = await self._port.command(self._ref, Op.GRANT, [ttl_ms], deferred=not ttl_ms)
         client_lease = DetachedLease() if ttl_ms else self._port.lease(self._ref)
         return KvLease(self._port, self._ref, int(U64.unpack(answer.result)[0]), client_lease)
 
     def lease(self, number: int) -> KvLease:
-        """Returns the lease with that number, which any client may have been granted. Does no I/O."""
+        """Returns a handle for the existing lease with that number. The lease may have been granted to any
+        client. Does no I/O."""
         return KvLease(self._port, self._ref, check_revision(number, "lease"), DetachedLease())
 
     def leases(self, *, read: ReadLevel | None = None) -> AsyncIterator[int]:
@@ -419,8 +425,8 @@ class Kv(PinnedHandle[V]):
 
     async def compact(self, revision: int) -> None:
         """Discards the history before ``revision``. Earlier revisions can no longer be read, and no watch
-        can begin there. Does nothing if that history is already discarded. Raises CommandRefused for a later
-        revision than the current one."""
+        can begin there. Does nothing if that history is already discarded. Raises CommandRefused if
+        ``revision`` is in the future."""
         await self._port.command(self._ref, Op.COMPACT, [check_revision(revision)])
 
     async def keep_history(self, seconds: Duration | None) -> None:
@@ -451,14 +457,15 @@ class Kv(PinnedHandle[V]):
     ) -> Watch[V]:
         """Watches the changes from now on; see :class:`~quorate.Watch`.
 
-        ``revision`` continues after that revision, such as the one at which you have read; 0 begins with the
-        first change. Raises Compacted if the history begins later or the key space no longer exists, and
-        BadPosition if it was deleted and created again since. The other options are those of a map's
-        :meth:`~quorate.primitives.handles.watching.KeyedHandle.watch`.
+        With ``revision``, the watch begins after that revision, for example after the revision of your last
+        read. 0 begins with the first change. Raises Compacted if the history begins later or the key space no
+        longer exists, and BadPosition if it was deleted and created again since. The other options are those
+        of a map's :meth:`~quorate.primitives.handles.watching.KeyedHandle.watch`.
 
         Besides a map's events there is ``range_removed``: many entries were removed at once. Its value is a
-        :class:`KeyRange`, which says of each key whether it was among them: ``if key in event.value``. A
-        watch of a key or a prefix gets this event only if the range has such keys."""
+        :class:`KeyRange`, with which you can test whether a key is in the removed range: ``if key in
+        event.value``. A watch of a key or a prefix gets this event only if the range overlaps the watched
+        keys."""
         if revision is not None and (initial or position is not None):
             raise ValueError("a watch begins with a listing, at a position or at a revision")
         after = None if revision is None else check_revision(revision)

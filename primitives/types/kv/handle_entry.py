@@ -1,4 +1,4 @@
-"""The class in which a key space returns an entry to users."""
+"""The public class that represents an entry of a key space."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class KvEntry(Generic[V]):
     changes: int
     """How often the value was set since the entry was created, counting from 1: etcd's ``version``."""
     lease: int | None
-    """The number of the lease with which the entry ends, or None."""
+    """The number of the lease that the entry is attached to, or None."""
 
 
 publish(KvEntry)

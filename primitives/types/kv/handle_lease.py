@@ -53,8 +53,8 @@ class LeaseInfo(NamedTuple):
 
 
 class DetachedLease:
-    """A stand-in for the client's session lease, used by a :class:`KvLease` that does not end with this
-    client's session."""
+    """A stand-in for the client's session lease. It is used by a :class:`KvLease` whose lifetime is not tied
+    to this client's session."""
 
     __slots__ = ("_scope", "lost")
 
@@ -71,7 +71,7 @@ class DetachedLease:
 
     @property
     def is_deleted(self) -> bool:
-        """Always False: only the cluster could say whether the key space was deleted."""
+        """Always False, because this object never asks the cluster whether the key space was deleted."""
         return False
 
     def remaining(self) -> float:
@@ -109,17 +109,17 @@ class DetachedLease:
 
 
 class KvLease(Held):
-    """A lease of a key space. The entries that were put with it are removed when it ends: up to 150 of them
-    atomically, more in parts.
+    """A lease of a key space. When it ends, the entries that were put with it are removed. Up to 150 entries
+    are removed atomically, and more entries are removed in several steps.
 
     A lease without a time to live lasts as long as this client's session, so the entries show that the
     program is alive. ``async with lease:`` runs a block and then ends the lease. If the session is lost, the
     entries are gone for all clients, the block is cancelled, and SessionLost raised.
 
     A lease with a time to live ends that long after the last :meth:`renew`, whatever happens to this client.
-    After an outage of the cluster, such as a leader change, that time starts again, up to five minutes.
-    :attr:`state` and :attr:`lost` then say what the last call found, and :meth:`remaining` is 0: ask
-    :meth:`info`. A lease can be entered once.
+    After an outage of the cluster, such as a leader change, the time to live starts again, but for at most
+    five minutes. For such a lease, :attr:`state` and :attr:`lost` only reflect the last call, and
+    :meth:`remaining` is always 0. Use :meth:`info` to get the remaining time. A lease can be entered once.
     """
 
     WHAT = "entries of"
@@ -161,7 +161,8 @@ class KvLease(Held):
         return LeaseInfo(ttl_ms / 1000, min(left_ms, ttl_ms) / 1000) if ttl_ms else LeaseInfo(None, None)
 
     def keys(self, *, read: ReadLevel | None = None) -> AsyncIterator[Key]:
-        """Iterates over the keys of the entries that end with the lease, in order, with ``async for``."""
+        """Iterates over the keys of the entries that are attached to the lease, in order, with ``async
+        for``."""
         return PartitionScan(
             self._port,
             self._ref,

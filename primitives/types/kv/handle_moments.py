@@ -1,8 +1,8 @@
-"""Completes the ranges that a transaction of a key space has read.
+"""Reads the rest of the ranges that did not fit into the answer to a key space's transaction.
 
-The cluster's answer has 256 KiB of each range. The rest must show the state at that step, too, although a
-later step may have removed it. So the client reads the revision before the transaction, and repeats the
-earlier steps on each page.
+The cluster's answer has at most 256 KiB of each range. The rest of the range must also show the state at the
+time of its step, although a later step may have removed those entries. So the client reads the revision
+before the transaction, and replays the earlier steps on each page.
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ _NEXT_KEY_SUFFIX: Final = b"\x00"
 async def complete_results(
     port: ClientPort, ref: Reference, args: list[Any], body: bytes, answer: Answer
 ) -> tuple[bool, list[bytes]]:
-    """Returns whether a transaction's checks held, and the result of each step. Ranges that the answer has
-    cut short are read up to their limits. Raises OutcomeUnknown if that read fails, because the caller must
-    not repeat the transaction."""
+    """Returns whether a transaction's checks held, and the result of each step. If the answer has cut a range
+    short, reads the rest of it, up to the step's limit. Raises OutcomeUnknown if that read fails, because the
+    caller must not repeat the transaction."""
     held, results = split_results(answer.result)
     for index, result in enumerate(results):
         if len(result) < 2 or not result[0]:  # Skip results that are not pages, and pages that are complete.
@@ -60,8 +60,9 @@ def _decode_steps(args: list[Any], body: bytes) -> list[EncodedStep]:
 async def _complete_page(
     port: ClientPort, ref: Reference, revision: int, steps: list[EncodedStep], rows: Rows
 ) -> bytes:
-    """Reads the rest of the range of the last of ``steps``, whose first ``rows`` came with the transaction.
-    Returns the complete encoded page, or ``b""`` if ``rows`` already reach the step's limit."""
+    """Completes the result of a range step. That step is the last item of ``steps``. ``rows`` are the entries
+    that came with the transaction's answer. Returns the complete encoded page, or ``b""`` if ``rows`` already
+    reach the step's limit."""
     *earlier_steps, (_, _, end, limit, _) = steps
     if len(rows) == limit:
         return b""

@@ -1,4 +1,5 @@
-"""The steps of a key space's transactions, as users write them and as the machine reads them."""
+"""The public classes for the checks and steps of a key space's transactions, and their encoding for the state
+machine."""
 
 from __future__ import annotations
 
@@ -50,8 +51,8 @@ class KvPage:
     items: tuple[tuple[Key, KvEntry], ...]
     """Keys with their entries, in order."""
     more: bool
-    """Whether the range has more entries than this page. That happens if the limit was reached, or if a
-    compaction came before the client had read the part beyond the first 256 KiB."""
+    """Whether the range has more entries than this page. That happens if the limit was reached. It also
+    happens if the result exceeded 256 KiB, and a compaction kept the client from reading the rest."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,10 +66,10 @@ class Check:
 
     key: Key
     exists: bool | None = None
-    """Whether there has to be an entry."""
+    """Whether the entry must exist (True) or must not exist (False)."""
     value: Value = ...
-    """The value to compare the entry's value with, by one of the relations ``=`` and ``!=``. The order of
-    dicts' keys does not matter."""
+    """The value to compare with the entry's value. Only the relations ``=`` and ``!=`` are allowed. The order
+    of the keys in a dict does not matter."""
     revision: int | None = None
     """The revision of the entry's last change, as :meth:`Kv.entry` and :meth:`Kv.put` return it."""
     created: int | None = None
@@ -109,8 +110,9 @@ class Remove(AnyStep):
 
 @dataclass(frozen=True, slots=True)
 class Get(AnyStep):
-    """A step that reads the entry of ``key``, with a :class:`KvEntry` or None as its result; or the first
-    ``limit`` entries of a range or a prefix, with a :class:`KvPage`. It sees what earlier steps did."""
+    """A step that reads one entry, or a range of entries. With ``key``, the result is a :class:`KvEntry` or
+    None. With a range or a prefix, the result is a :class:`KvPage` with the first ``limit`` entries. The step
+    sees the changes of earlier steps."""
 
     key: Key | None = None
     start: Key | None = None
@@ -142,8 +144,8 @@ _RELATIONS: Final = ("=", "!=", "<", ">")
 def encode(
     codec: Codec, checks: Iterable[tuple[Check, bytes]], then: Sequence[AnyStep], otherwise: Sequence[AnyStep]
 ) -> tuple[list[Any], bytes]:
-    """Returns the arguments and the body of a transaction. Each check has the encoded value that it expects,
-    if any. Raises TypeError, ValueError or TooLarge."""
+    """Returns the arguments and the body of a transaction. Each item of ``checks`` pairs a check with the
+    encoded value that it expects, or with ``b""``. Raises TypeError, ValueError or TooLarge."""
     conditions = [part for check, expected in checks for part in _encode_check(check, expected)]
     steps = [*conditions, *[_encode_step(codec, step) for step in (*then, *otherwise)]]
     if len(steps) > STEPS_MAX:

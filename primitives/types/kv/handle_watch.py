@@ -1,4 +1,5 @@
-"""The watches of key spaces: from a revision, and with events about whole ranges."""
+"""Implements watches on key spaces. They can start at a revision, and can report the removal of a whole range
+as one event."""
 
 from __future__ import annotations
 
@@ -30,7 +31,7 @@ from quorate.primitives.wire.together import format_name
 
 @dataclass(frozen=True, slots=True)
 class KeyRange:
-    """Keys that were removed at once: ``if key in event.value``."""
+    """A range of keys that were removed at once. Test a key with ``if key in event.value``."""
 
     start: Any
     """The first key of the range, or None if the range has no lower bound."""
@@ -38,7 +39,7 @@ class KeyRange:
     """The range ends before this key. None if the range has no upper bound."""
 
     def __contains__(self, key: Key) -> bool:
-        """Returns whether the range has the key."""
+        """Returns whether the key is in the range."""
         encoded_key = encode_key(key)
         return (self.start is None or encode_key(self.start) <= encoded_key) and (
             self.end is None or encoded_key < encode_key(self.end)
@@ -69,8 +70,8 @@ def event_shape(codec: Codec) -> EventShape:
 
 
 class Changes:
-    """A stream of a key space's events, which starts after a given revision or else now. It omits the
-    removals of ranges that contain no watched key. Implements ``WatchPort``."""
+    """A stream of a key space's events. It starts after a given revision, or at the current revision if none
+    is given. It omits range removals that do not overlap the watched keys. Implements ``WatchPort``."""
 
     __slots__ = ("_filter", "_is_prefix", "_options", "_port", "_ref", "_revision", "_stream")
 
@@ -114,7 +115,7 @@ class Changes:
         return self
 
     async def _check_lost(self, revision: int) -> None:
-        """Raises Compacted if the cluster has lost the revision."""
+        """Raises Compacted if the revision was lost in a restore or a recovery of the cluster."""
         answer = await self._port.query(self._ref, QueryOp.OLDEST, [])
         last_surviving = None if answer is None else find_lost_gap(answer.result[2 * U64.size :], revision)
         if last_surviving is not None:

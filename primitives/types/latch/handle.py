@@ -20,7 +20,7 @@ class Latch(Handle):
     started".
 
     ``count`` sets the initial count if this call creates the latch; the default is 1. Another handle must
-    give the same number or none. A latch stays open once its count is 0, until :meth:`reset`.
+    give the same number, or omit it. A latch stays open once its count is 0, until :meth:`reset`.
 
     <!-- runnable -->
     ```python
@@ -69,8 +69,8 @@ class Latch(Handle):
     async def wait(self) -> None:
         """Waits until the count is 0.
 
-        Raises SessionLost if the lease is lost while waiting, and Overloaded if too many calls wait. A
-        cancelled call leaves nothing behind, which may take up to a second.
+        Raises SessionLost if the lease is lost while waiting, and Overloaded if too many calls wait. If the
+        call is cancelled, its waiter is removed within a second.
         """
         await self._port.command(self._ref, Op.WAIT, [], deferred=True)
 
@@ -81,9 +81,10 @@ class Latch(Handle):
 
     async def configure(self, *, count: int) -> None:
         """Changes the initial count, which :meth:`reset` restores. A latch that was counted down or reset
-        keeps its current count until then.
+        keeps its current count until the next reset.
 
-        Handles that name this value or an earlier one keep working. Needs feature level 13."""
+        Handles that were opened with the new count, or with an earlier count, keep working. Needs feature
+        level 13."""
         await self._configure(Op.CONFIGURE, _check_at_least(count, "count", 1))
 
     @single_request(WRITE)

@@ -41,9 +41,10 @@ def _build_event_shape(codec: Codec) -> EventShape:
 class List(PinnedHandle[V]):
     """Elements by index, shared by all clients.
 
-    Elements are values like a map's. Indexes are Python's: from 0, and below 0 from the end. Each call is
-    atomic, and access by index is fast in a list of millions, too. Other clients may insert and remove
-    elements at any time, so an index that you learned earlier may now be another element's.
+    Elements can be the same values as in a map. Indexes work as in Python: they start at 0, and negative
+    indexes count from the end. Each call is atomic. Access by index is fast even with millions of elements.
+    Other clients may insert and remove elements at any time, so an index that you learned earlier may now
+    refer to another element.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
     write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
@@ -92,9 +93,9 @@ class List(PinnedHandle[V]):
         return (await self._port.command(self._ref, Op.INSERT, args, body)).revision
 
     async def extend(self, values: Iterable[V]) -> None:
-        """Appends the values in their order. A command appends up to 200 values and 1 MiB and is atomic. If
-        the call fails, the first commands may have taken effect. In Python, a single ``str`` is iterated by
-        character; pass ``[value]``."""
+        """Appends the values in their order. The call is split into commands. Each command atomically appends
+        up to 200 values and 1 MiB. If the call fails, the first commands may have taken effect. In Python, a
+        single ``str`` is iterated by character; pass ``[value]``."""
         encoded = await encode_all(self._port, self._codec.encode, values)
         for batch in split_into_commands(self._port, encoded, INSERT_MANY_MAX):
             await self._port.command(self._ref, Op.APPEND, [*map(len, batch)], b"".join(batch))
@@ -163,8 +164,8 @@ class List(PinnedHandle[V]):
         return None if index_and_event_id is None else index_and_event_id[0]
 
     async def _find(self, value: V, start: int, read: ReadLevel) -> tuple[int, bytes] | None:
-        """Returns the index and the event id of the first element from ``start`` on that equals ``value``, or
-        None."""
+        """Finds the first element that equals ``value``, from the index ``start`` on. Returns its index, and
+        the id of the event that set it. Returns None if there is no such element."""
         sought = SoughtValue(self._codec, value)
         if sought.has_forms:
             return await self._find_by_scanning(sought, start, read)
@@ -206,9 +207,9 @@ class List(PinnedHandle[V]):
         self, start: int = 0, stop: int | None = None, *, read: ReadLevel | None = None
     ) -> AsyncIterator[V]:
         """Iterates with ``async for`` over the elements from ``start`` up to but not including ``stop``
-        (None: to the end). Both count from 0. Each page of up to 1,000 elements and 256 KiB is read
-        atomically. If other clients insert or remove elements meanwhile, some elements may come twice or not
-        at all."""
+        (None: to the end). Neither index may be negative. Each page of up to 1,000 elements and 256 KiB is
+        read atomically. If other clients insert or remove elements meanwhile, some elements may come twice or
+        not at all."""
         for bound in (start, 0 if stop is None else stop):
             if check_int64(bound, "an end of a slice") < 0:
                 raise ValueError(f"an end of a slice is not negative, as {bound} is")
@@ -237,12 +238,12 @@ class List(PinnedHandle[V]):
         buffer_bytes: int = BUFFER_BYTES,
     ) -> Watch[V]:
         """Watches the changes from now on: ``async with list.watch() as events``. Their kinds are
-        ``inserted``, ``put`` (replaced), ``removed`` and ``cleared``; an event's key is the index at that
-        moment. The options are those of :meth:`Map.watch`.
+        ``inserted``, ``put`` (replaced), ``removed`` and ``cleared``; an event's key is the element's index
+        at the time of the change. The options are those of :meth:`Map.watch`.
 
-        With ``initial``, the elements come first, as ``listed`` events. Changes among those that are already
-        listed may come in between. So a copy stays correct if it applies each event at its index, and treats
-        ``listed`` like ``inserted``."""
+        With ``initial``, the elements come first, as ``listed`` events. Changes to elements that are already
+        listed may come in between. So a local copy of the list stays correct if you apply each event at its
+        index, and treat ``listed`` like ``inserted``."""
         return self._watch(
             position=position,
             initial=initial,

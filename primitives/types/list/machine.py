@@ -1,8 +1,9 @@
 """The replicated state machine of lists.
 
-An element is the id of the event that set it, whose value is kept for it. The ids are in a sequence of blocks
-(see ``sequence``), so that a command touches few rows, however long the list is. Clearing raises the
-incarnation that the blocks' keys begin with, and removes the old blocks in batches.
+The list stores each element as the id of the event that set it. The value itself stays in that event. The ids
+are in a tree of blocks (see ``machine_sequence.py``), so that a command touches few rows, however long the
+list is. The keys of the blocks begin with a counter, the *incarnation*. Clearing the list raises that
+counter, and then removes the old blocks in batches.
 """
 
 from __future__ import annotations
@@ -72,7 +73,7 @@ class QueryOp:
 
 
 INSERTED: Final = 16
-"""The kind of the event when an element is inserted, which raises the indexes after it."""
+"""The event kind for the insertion of an element. The indexes of all later elements rise by one."""
 
 _STATE_TABLE: Final = 0
 _BLOCKS: Final = 1
