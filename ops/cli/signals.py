@@ -1,4 +1,4 @@
-"""Receiving signals, except those that the process was started to ignore."""
+"""Helpers for receiving signals. A signal that was ignored when the process started stays ignored."""
 
 from __future__ import annotations
 
@@ -25,14 +25,15 @@ STOPPING: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 def keep_exit_codes() -> None:
-    """Resets an ignored SIGCHLD, which some parents pass on: the system would then discard the exit codes of
-    children."""
+    """Restores the default action of SIGCHLD. Some parents start this process with SIGCHLD ignored, and the
+    system would then discard the exit codes of child processes."""
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
 
 
 def exclude_ignored(numbers: set[signal.Signals]) -> set[signal.Signals]:
-    """``numbers`` without the ignored signals. ``nohup`` starts a program with HUP ignored, and a shell
-    script starts background jobs with INT and QUIT ignored; installing a handler would undo that."""
+    """Returns ``numbers`` without the signals that are currently ignored. ``nohup`` starts a program with HUP
+    ignored, and a shell script starts background jobs with INT and QUIT ignored. Installing a handler would
+    undo that."""
     return {number for number in numbers if signal.getsignal(number) is not signal.SIG_IGN}
 
 
@@ -61,10 +62,12 @@ def receive_signals(*numbers: signal.Signals) -> Iterator[AsyncIterator[int]]:
 
 @contextmanager
 def stop_signal(*numbers: signal.Signals) -> Iterator[AsyncIterator[int]]:
-    """Like :func:`receive_signals`, for a process that runs nodes. Put their whole run and stop in the block.
+    """Like :func:`receive_signals`, but for a process that runs nodes. The block must cover both running the
+    nodes and shutting them down.
 
-    Only the first signal arrives. The others are dropped until the process exits, also after the block:
-    systemd signals a supervisor and its nodes at once, and the supervisor then signals them again."""
+    Only the first signal is delivered. Later signals are dropped until the process exits, even after the
+    block has ended. This matters because nodes get two signals: systemd signals a supervisor and its nodes at
+    once, and the supervisor then signals the nodes again."""
     sending, receiving = trio.open_memory_channel[int](1)
     token = trio.lowlevel.current_trio_token()
     is_stopping = False
@@ -75,7 +78,8 @@ def stop_signal(*numbers: signal.Signals) -> Iterator[AsyncIterator[int]]:
             is_stopping = True
             token.run_sync_soon(sending.send_nowait, number)
 
-    # Trio's receiver would restore the default action at its end, and then raise the unread signals again.
+    # Avoid trio's signal receiver. On exit it would restore the default action, and then re-raise any unread
+    # signals.
     previous_handlers = {number: signal.signal(number, handler) for number in _receivable(numbers)}
     try:
         yield receiving
@@ -104,7 +108,7 @@ async def wait_for_end_of_input(ended: Callable[[], object]) -> None:
 
 
 def describe_exit(code: int) -> str:
-    """An exit code or negative signal number in words."""
+    """Describes how a process ended. ``code`` is an exit code, or a negated signal number."""
     if code >= 0:
         return f"exited with code {code}"
     return f"was killed by {name_of(-code)}"

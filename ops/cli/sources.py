@@ -1,4 +1,4 @@
-"""Values and lines that come from a file (``@FILE``) or from standard input (``-``)."""
+"""Reads values and lines from a file (``@FILE``) or from standard input (``-``)."""
 
 from __future__ import annotations
 
@@ -13,12 +13,14 @@ from quorate.ops.cli.program import Verbatim
 from quorate.primitives.wire.limits import VALUE_BYTES_MAX
 
 READ_MAX: Final = 16 * VALUE_BYTES_MAX
-"""The maximum number of bytes to read. JSON can be several times as long as the encoded value."""
+"""The maximum number of bytes to read. It is larger than the limit on values, because a value's JSON can be
+several times as long as its stored form."""
 _SHOWN_MAX: Final = 60
-"""The maximum number of characters of a text that a message quotes."""
+"""An error message quotes at most this many characters of the user's text."""
 _STANDARD_INPUT: Final = ("-", "@-")
 _PATH: Final = re.compile(r"\S*[/.]\S*")
-"""Names that mean a file even if it does not exist: ``cert.pem``, but not ``alice``."""
+"""Matches names that are treated as file paths even if the file does not exist. ``cert.pem`` matches, but
+``alice`` does not."""
 _BYTE_ORDER_MARKS: Final = (
     (codecs.BOM_UTF8, "utf-8"),
     (codecs.BOM_UTF32_LE, "utf-32-le"),
@@ -29,7 +31,7 @@ _BYTE_ORDER_MARKS: Final = (
 
 
 class Source:
-    """Bytes, and the name of their source for messages."""
+    """Bytes that were read from a file or standard input. ``name`` identifies the source in messages."""
 
     def __init__(self, name: str, data: bytes) -> None:
         self.name: Final = name
@@ -40,8 +42,8 @@ class Source:
             raise UsageError(f"{name} is too large: a value can have at most {VALUE_BYTES_MAX:,} bytes")
 
     def text(self) -> str:
-        """Decodes the bytes as UTF-8, or as their byte order mark says. Drops the newline at the end, so that
-        the output of ``get`` can be stored again. Raises UsageError."""
+        """Decodes the bytes as UTF-8, or in the encoding that their byte order mark indicates. Drops the
+        final newline, so that the output of ``get`` can be stored again. Raises UsageError."""
         text = _decode_text(self.name, self.data, "to store its bytes, add --value-as bytes")
         return text.removesuffix("\n").removesuffix("\r")
 
@@ -64,8 +66,8 @@ def is_stdin(typed: str | None) -> bool:
 
 
 def read_source(typed: str) -> Source | None:
-    """Reads the file or standard input that ``typed`` names. Returns None if ``typed`` is the value itself,
-    like everything after ``--``. Raises UsageError."""
+    """Reads the file or standard input that the argument ``typed`` names. Returns None if the argument is a
+    literal value. Every argument after ``--`` is a literal value. Raises UsageError."""
     if isinstance(typed, Verbatim) or typed == "@":
         return None
     if is_stdin(typed):
@@ -76,15 +78,15 @@ def read_source(typed: str) -> Source | None:
 
 
 def read_lines(typed: str, what: str) -> tuple[str, list[str]]:
-    """Reads ``what``, such as "steps", from standard input (``-``) or a file (``@FILE``). Returns the name of
-    the source, and its lines. Raises UsageError."""
+    """Reads lines from standard input (``-``) or a file (``@FILE``). ``what`` names the content in messages,
+    for example "steps". Returns the name of the source, and its lines. Raises UsageError."""
     is_file = typed not in _STANDARD_INPUT
     name = typed[1:] if is_file else "standard input"
     if not name:
         raise UsageError(f"@ names no file; write @FILE, or - to read the {what} from standard input")
     try:
         data = _read(name) if is_file else _read_stdin(what)
-    except (OSError, ValueError) as error:  # ValueError: no file can have such a name.
+    except (OSError, ValueError) as error:  # ValueError means an invalid file name.
         raise UsageError(f"cannot read the {what}: {one_line(error)}") from None
     if len(data) > READ_MAX:
         raise UsageError(f"{name} is too large: the {what} can have at most {READ_MAX:,} bytes")
@@ -111,7 +113,7 @@ def _shorten(text: str) -> str:
 def _read_file_source(name: str) -> Source | None:
     try:
         data = _read(name)
-    except (OSError, ValueError) as error:  # ValueError: no file can have such a name.
+    except (OSError, ValueError) as error:  # ValueError means an invalid file name.
         if _PATH.fullmatch(name):
             hint = f"to store the text @{name}, add --text"
             raise UsageError(f"cannot read the value: {one_line(error)}; {hint}") from None

@@ -1,4 +1,4 @@
-"""Tables of plain text, printed in pages, so that a long listing starts at once and needs little memory."""
+"""Prints plain-text tables page by page, so that a long listing starts at once and needs little memory."""
 
 from __future__ import annotations
 
@@ -10,7 +10,8 @@ from typing import Final
 from unicodedata import combining, east_asian_width
 
 _NUMBER: Final = re.compile(r"-?[0-9.]+( ?[A-Za-z%/]{1,5})?|-")
-"""Cells that are aligned right: numbers, with or without a unit, and the dash for None."""
+"""Matches the cells that are right-aligned: numbers, with or without a unit, and the dash that stands for
+None."""
 _NARROWEST: Final = 8
 """Minimum width of a column in a terminal."""
 
@@ -23,7 +24,7 @@ def width_of(text: str) -> int:
 
 
 def printable(text: str) -> str:
-    """``text`` without control characters, which could move a terminal's cursor."""
+    """Returns ``text`` with its control characters escaped, because they could move a terminal's cursor."""
     if text.isprintable():
         return text
     return "".join(character if character.isprintable() else repr(character)[1:-1] for character in text)
@@ -40,9 +41,9 @@ def find_numeric_columns(columns: int, rows: Sequence[Sequence[str]]) -> list[bo
 
 
 class TextTable:
-    """A table that is printed in pages. The first page decides the widths of the columns and which are
-    numbers; later pages can only widen them. If ``room`` is given, cells are wrapped so that the table fits
-    that width."""
+    """A table that is printed page by page. The first page determines the width of each column, and which
+    columns are numeric. Later pages can only widen the columns. If ``room`` is given, cells are wrapped so
+    that the table fits that width."""
 
     def __init__(
         self,

@@ -1,4 +1,5 @@
-"""Reads from the environment whether commands trace their calls, and the parent span in which they run."""
+"""Reads two tracing settings from the environment: whether commands trace their calls, and which span is
+their parent."""
 
 from __future__ import annotations
 
@@ -12,8 +13,8 @@ _PARENT: Final = "TRACEPARENT"
 
 
 def read_trace_ratio() -> float | None:
-    """Returns the fraction of calls that begin a trace, as ``quorate.connect`` takes it, or None if tracing
-    is off. Makes the span that ``TRACEPARENT`` names the current one."""
+    """Returns the fraction of calls that start a trace, in the form that ``quorate.connect`` expects. Returns
+    None if tracing is off. If ``TRACEPARENT`` is set, also makes that span the current span."""
     text = os.environ.get(VARIABLE, "").strip()
     if not text:
         return None
@@ -40,7 +41,7 @@ def _attach_parent_span(parent: str) -> None:
 
 def export_traces() -> None:
     """Flushes the recorded spans, and waits for the collector up to the exporter's timeout. This is needed
-    because a process that holds a lock for a command exits without running ``atexit`` handlers."""
+    because a process that runs a command under a lock exits without running ``atexit`` handlers."""
     from opentelemetry.sdk.trace import TracerProvider
 
     from quorate.router.client.exporting import tracer_provider

@@ -117,8 +117,8 @@ def _primitive_row(what: str, primitive: BusyPrimitive) -> Row:
 
 
 def _format_details(row: Row) -> str:
-    """Returns the text of a row's ``more`` column: a client's session and host, or a primitive's type or
-    key."""
+    """Returns the text of a row's ``more`` column. For a client, that is its session and host. For a
+    primitive, it is the type or the key."""
     if row["what"] == "client":
         user = f", user {row['user']}" if row.get("user") else ""
         return f"session {row['session']}, {row.get('host') or 'not connected'}{user}"

@@ -26,8 +26,8 @@ class Change:
 
     def __init__(self) -> None:
         self.unfinished = ""
-        """The message to print if the command ends before the change does. Set once the cluster has accepted
-        the change."""
+        """The message to print if the command ends before the change does. It is set once the cluster has
+        accepted the change."""
 
 
 @asynccontextmanager
@@ -69,7 +69,7 @@ async def wait_until(
                 progress.set_completed(total - remaining, total)
                 if is_done(cluster):
                     return
-                # Moves in progress continue.
+                # Slot moves that are in progress continue despite a pause.
                 is_paused = cluster.get("paused", False) and not cluster["moves"]
                 if is_paused and not was_paused:
                     print_cause("The balancer is paused. `quorate resume` lets it go on.")
@@ -95,8 +95,8 @@ async def run_change(
     unfinished: str = UNFINISHED_MOVES,
     wait: Callable[[Client], Awaitable[None]] = until_slots_rest,
 ) -> int:
-    """Begins a change, waits for its end unless ``background``, and prints the cluster's answer. Prints the
-    message ``unfinished`` if the command ends before the change does."""
+    """Starts a change and prints the cluster's answer. Unless ``background`` is true, first waits for the
+    change to finish. If the command ends before the change does, prints the message ``unfinished``."""
     if background:
         async with changing(common) as client:
             answer = await administer(client, operation, *arguments)

@@ -12,14 +12,17 @@ from quorate.router.wire.status import Database
 
 
 def seconds(value: float | None) -> str:
+    """Formats a duration in seconds for a table cell. None becomes a dash."""
     return "-" if value is None else show_seconds(value)
 
 
 def milliseconds(value: float | None) -> str:
+    """Formats a duration in milliseconds for a table cell. None becomes a dash."""
     return "-" if value is None else show_seconds(value / 1000)
 
 
 def size(count: int | None) -> str:
+    """Formats a number of bytes for a table cell. None becomes a dash."""
     return "-" if count is None else show_bytes(count)
 
 
@@ -29,7 +32,8 @@ def format_utc(since_1970_s: float | None) -> str:
 
 
 RELEASE: Final = (Column("release", lambda release: release or "-"), Column("level", title="max level"))
-"""The columns for the release that a node or process runs, and the highest feature level that it supports."""
+"""Two table columns: the release that a node or process runs, and the highest feature level that the release
+supports."""
 PROCESSES: Final = (
     Column("name", title="process"),
     Column("address"),
@@ -57,7 +61,8 @@ def process_rows(database: Database) -> list[Row]:
 
 
 def database_tables(database: Database | None) -> list[tuple[str, Sequence[Column], Sequence[Row]]]:
-    """The tables that only a cluster on a database has, each with the kind of its rows."""
+    """Returns the extra status tables of a cluster that is stored in PostgreSQL, each as (kind of row,
+    columns, rows). Returns an empty list if ``database`` is None."""
     if database is None:
         return []
     return [("process", PROCESSES, process_rows(database)), ("database", _DATABASE, [database])]

@@ -29,7 +29,7 @@ NAME_SHOWN: Final = 32
 CLAIMS_SHOWN: Final = 3
 """The maximum number of sessions that a table cell lists."""
 HOSTS_MIN: Final = 3
-"""The number of hosts that a group needs to survive the loss of one."""
+"""The number of hosts that a group needs in order to survive the loss of one host."""
 _TITLES: Final = {
     "bad": "Some calls are blocked or failing",
     "warning": "The cluster is up, but needs attention",
@@ -63,18 +63,19 @@ class GroupSummary(TypedDict):
     leaderless: list[int]
     """Groups without a leader."""
     incomplete: list[int]
-    """Groups that might stop if a host stops now. They fail ``--replicas``."""
+    """Groups that might stop if one more host stopped now. Such groups fail the check of ``--replicas``."""
     fragile: list[int]
     """Groups on fewer than three hosts."""
     unproven: list[int]
-    """Groups with a replica that lacks entries committed before the command began."""
+    """Groups in which some replica still lacks entries that were committed before the command began."""
 
 
 class Contention(TypedDict):
     """The sessions that hold a primitive or one of its keys, and those that wait for it.
 
-    Each session has a prefix of its id in ``session``, and ``what`` it holds or waits for. If its client is
-    connected, it also has the client's ``name``, ``host`` and ``user``.
+    In each session's row, ``session`` is a prefix of the session's id, and ``what`` says what the session
+    holds or waits for. If the session's client is connected, the row also has the client's ``name``, ``host``
+    and ``user``.
     """
 
     type: str
@@ -92,9 +93,10 @@ class Contention(TypedDict):
 
 
 class Verdict(TypedDict, total=False):
-    """The command computes these keys from the answers of all nodes. It asks a node directly if the answering
-    node cannot reach it. Either all keys are present, or none: they are missing if the answering node does
-    not report its health in time, or if its release supports no feature level above 2.
+    """The command computes these keys from the answers of all nodes. If the answering node cannot reach
+    another node, the command asks that other node directly. Either all keys are present, or none are. They
+    are missing if the answering node does not report its health in time, or if its release supports no
+    feature level above 2.
 
     Each item of ``slow`` has the fields of the [log line](docs/run/monitor.md#slow-calls). It also has ``at``
     in seconds since 1970, the ``node`` that served the call, and ``where`` most of the time went.
@@ -103,7 +105,8 @@ class Verdict(TypedDict, total=False):
     health: list[Problem]
     """Problems, the worst first; empty if there are none."""
     awaited: list[str]
-    """Sentences that name the nodes for which changes and ``--replicas`` wait, each with its remedy."""
+    """Sentences that name the nodes that are holding up a cluster change or ``--replicas``. Each sentence
+    includes a remedy."""
     running: list[int]
     """Numbers of the nodes that are up."""
     led: GroupSummary
@@ -163,8 +166,9 @@ class HealthCheck:
     problems that have persisted since the previous call."""
 
     def __init__(self, client: Client, ask_directly: Ask) -> None:
-        """``ask_directly`` asks the nodes that the client's node cannot reach, and those of an older release,
-        which do not support the client's request."""
+        """``ask_directly`` fetches the status of nodes over direct connections. It is used for nodes that the
+        client's own node cannot reach. It is also used for nodes of an older release, which do not support
+        the usual request."""
         self._client: Final = client
         self._ask_directly: Final = ask_directly
         self._ids: Final = SessionIds()
@@ -172,18 +176,18 @@ class HealthCheck:
         self._overview: Overview | None = None
 
     async def ask(self, status: NodeStatus, limit_s: float) -> Verdict:
-        """Asks all nodes that ``status`` lists, and returns the verdict. It is empty if the node that
-        reported ``status`` does not answer."""
+        """Asks all nodes that ``status`` lists, and returns the verdict. The verdict is empty if the node
+        that reported ``status`` does not answer."""
         nodes = status["nodes"]
         connected = [node["node"] for node in nodes if node["connected"]]
         observed = await self._observer.look(self._client, connected, limit_s)
-        # Ask silent nodes directly. A node behind a broken link must not be taken for dead, or the advice
-        # would be to replace it or to recover.
+        # Ask the nodes that did not answer over direct connections. A node behind a broken link must not be
+        # mistaken for dead, or the advice would be to replace that node or to recover the cluster.
         if silent := [node for node in nodes if node["node"] not in observed.answers]:
             answers = {
                 node: _to_observation(node_status)
                 for node, node_status in (await self._ask_directly(silent)).items()
-                # A node of another cluster has lost its data directory.
+                # Skip a node that reports another cluster: it has lost its data directory.
                 if node_status["cluster"] == status["cluster"]
             }
             observed = observed._replace(answers={**answers, **observed.answers})
@@ -224,7 +228,8 @@ class HealthCheck:
 
     def with_versions(self, status: NodeStatus) -> NodeStatus:
         """Returns ``status`` with the versions and feature levels that :meth:`ask` has learned from the other
-        nodes. A node knows only its own version, and the oldest releases report no feature level."""
+        nodes. ``status`` lacks them because a node knows only its own version, and the oldest releases report
+        no feature level."""
         sections = {} if self._overview is None else self._overview.sections
         rows = {row["node"]: row for row in sections.get("nodes", ())}
         nodes: list[Node] = []
@@ -238,7 +243,7 @@ class HealthCheck:
 
 
 def _find_fragile_groups(nodes: Sequence[Node], replicas: Mapping[int, Sequence[int]]) -> list[int]:
-    """Returns the groups that are on too few hosts to survive the loss of one."""
+    """Returns the groups whose replicas are on too few hosts to survive the loss of one host."""
     hosts = {node["node"]: host_of_node(node["name"]) for node in nodes}
     return [
         group
@@ -248,8 +253,8 @@ def _find_fragile_groups(nodes: Sequence[Node], replicas: Mapping[int, Sequence[
 
 
 def _to_observation(status: NodeStatus) -> NodeObservation:
-    """Builds a substitute ``observe`` answer from the status of a node that was asked directly. It reports
-    incoming snapshots, which may be what saturates the node's link."""
+    """Builds a substitute ``observe`` answer from the status of a node that was asked directly. The answer
+    lists incoming snapshots as problems, because they may be saturating the node's link."""
     receiving = [one["group"] for one in status["groups"] if any("from" in sent for sent in one["snapshots"])]
     problems = [["replicas", f"catching up in group {group}"] for group in receiving]
     journal: JournalPage = {"last": 0, "seconds": [], "events": [], "slow": []}
@@ -261,8 +266,8 @@ def _to_observation(status: NodeStatus) -> NodeObservation:
 
 
 def _contention_rows(partition: ClaimedPartition, clients: Mapping[str, SessionClient]) -> list[Contention]:
-    """Returns a row for each lock that sessions wait for: one per locked key of a map, or a single row for
-    any other primitive."""
+    """Returns a row for each lock that sessions wait for. A map gets one row per locked key. Any other
+    primitive gets a single row."""
     namespace, name = partition["name"] or ("", "")
     rows: dict[str, Contention] = {}
     for claim in partition["claims"]:
@@ -283,7 +288,7 @@ def _contention_rows(partition: ClaimedPartition, clients: Mapping[str, SessionC
 
 
 def client_name(claim: Row) -> str:
-    """The name of a session's client, or else its host."""
+    """Returns the name of a session's client. If the client has no name, returns its host."""
     return claim.get("name") or claim.get("host") or "disconnected"
 
 
@@ -293,7 +298,7 @@ def _worst_weight(status: Verdict) -> str:
 
 
 def running(status: JudgedStatus) -> list[Node]:
-    """Returns the nodes that are up, including those behind a broken link."""
+    """Returns the nodes that are up, including nodes that the answering node cannot reach."""
     return [one for one in status["nodes"] if one["connected"] or one["node"] in status.get("running", ())]
 
 
@@ -323,7 +328,7 @@ def format_problems(status: Verdict) -> list[str]:
 
 
 def waiting_line(row: Contention) -> str:
-    """The holders and the waiting sessions, in a line."""
+    """Formats one line that lists a lock's holders and the sessions that wait for it."""
     key = "" if row["key"] is None else f", key {_shorten(row['key'])}"
     name = _shorten(f"{row['namespace']}/{row['name']}" if row["namespace"] else row["name"])
     return (

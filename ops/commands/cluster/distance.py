@@ -39,7 +39,8 @@ async def timing(
     ----------
     election
         From 500ms, the default, to 10s, in steps of 50ms. Choose five times the longest round trip between
-        two nodes. Below one round trip, groups lose their leaders until nodes restart with --election-min.
+        two nodes. If it is less than one round trip, groups stay leaderless until nodes restart with
+        --election-min.
     heartbeat
         From 50ms to a quarter of the election timeout, in steps of 50ms. The default is 100ms.
     """

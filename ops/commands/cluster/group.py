@@ -66,7 +66,7 @@ _LEADING_FIELDS: Final = (
     "primitives",
 )
 _HIDDEN_FIELDS: Final = ("role", "replicas", "needs_snapshot", "more_primitives")
-"""Fields that ``group show`` omits from the group's record, because its table of replicas shows them."""
+"""The fields that ``group show`` omits from the group's record, because the table of replicas shows them."""
 _UNFINISHED_CREATION: Final = f"{UNFINISHED_MOVES}; the same command again would create further groups"
 
 
@@ -274,7 +274,8 @@ def _groups_without_answer(rows: Sequence[Row]) -> list[str]:
 
 
 def _build_row(shard_map: ShardMap, report: GroupReport) -> Row:
-    """Builds a row of ``group ls``. If the group's leader did not answer, its fields are null."""
+    """Builds a row of ``group ls``. If the group's leader did not answer, the fields that the leader reports
+    are null."""
     return {
         **report,
         "leader": node_name(shard_map, report.get("leader")),

@@ -50,7 +50,8 @@ def node(
 
     The first pods bootstrap the cluster, and later ones join it. A pod whose volume was lost takes its
     previous place again. KUBERNETES_NODE_NAME names the pod's host, so that `status` can report pods that
-    share one. As process 1 of a container, the command kills a node that has not stopped 30 s after a signal.
+    share a host. When it runs as PID 1 of a container, the command kills a node that has not stopped 30 s
+    after a signal.
 
     Parameters
     ----------
@@ -101,7 +102,7 @@ async def leave(
     namespace: str | None = None,
     server: Server = None,
 ) -> int:
-    """Before a pod stops: move its node's data to the other nodes if the pod will not come back.
+    """Move a stopping pod's data to the other nodes, if the pod will not come back.
 
     A pod that only restarts keeps its place, and the command exits at once. It also exits when the
     StatefulSet is scaled back up. While it waits, it writes the reason to the pod's log.
@@ -150,11 +151,11 @@ async def controller(
     Parameters
     ----------
     image
-        The container image of nodes whose cluster names none.
+        The container image for nodes whose Cluster resource does not name an image.
     namespace
         The namespace to manage. Default: that of the pod.
     all_namespaces
-        Manage all namespaces. The controllers then elect the active one in --namespace.
+        Manage all namespaces. The active controller is then elected in --namespace.
     server
         Address of the API server. Default: that of the pod's cluster.
     log_level
@@ -195,7 +196,8 @@ def _read_node_options(config: Path, data: Path, zone: str) -> Options:
 
 
 def _host_label(host: str) -> str:
-    """The label for a pod's host. A name that is too long for a label ends in a checksum."""
+    """Returns the label for a pod's host. A host name that is too long for a label is truncated, and a
+    checksum is appended."""
     if len(host) > _LABEL_MAX:
         checksum = f"-{zlib.crc32(host.encode()):08x}"
         host = host[: _LABEL_MAX - len(checksum)] + checksum
@@ -209,8 +211,8 @@ def _has_ipv6() -> bool:
 
 
 def _dual_stack_addresses(options: Options) -> dict[str, str]:
-    """Returns the settings that listen on a wildcard address, rewritten to ``[::]``, which accepts both IPv4
-    and IPv6."""
+    """Finds the settings that listen on a wildcard address, and returns them rewritten to ``[::]``. That
+    address accepts both IPv4 and IPv6."""
     address_texts = {name: getattr(options, name) for name in ("listen", "peer", "admin", "health", "grpc")}
     if isinstance(options.etcd, str) and "/" not in options.etcd:  # One address, as the chart writes it.
         address_texts["etcd"] = options.etcd

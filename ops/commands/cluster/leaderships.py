@@ -2,8 +2,8 @@
 drain``.
 
 Leaders transfer leadership on their own, but slowly, and they wait for minutes after a recent transfer. That
-protects a cluster from a node that keeps failing. An operator who asks for balance should not have to wait
-that long.
+delay protects a cluster from a node that keeps failing. An operator who asks for balance should not have to
+wait that long.
 """
 
 from __future__ import annotations
@@ -33,7 +33,8 @@ POLL_S: Final = 0.25
 ANSWER_TIMEOUT_S: Final = 4.0
 COUNT_TIMEOUT_S: Final = 1.0
 TRANSFERS_PER_POLL: Final = 16
-"""Limits the leadership transfers per poll, because a transfer briefly stalls the group's calls."""
+"""The maximum number of leadership transfers per poll. It is limited because a transfer briefly stalls the
+group's calls."""
 
 
 async def move_leaderships(client: Client) -> Cluster:
@@ -61,9 +62,9 @@ async def move_leaderships(client: Client) -> Cluster:
 
 
 async def wait_until_drained(client: Client, host: str) -> list[int]:
-    """Waits until a drained host leads only groups that no other node can lead, and returns those groups.
-    With NOPaxos, also waits until the host is no longer the sequencer of any group that another node
-    leads."""
+    """Waits until a drained host has handed over every leadership that another node can take. Returns the
+    groups that the host still leads. With NOPaxos, also waits until the host has stopped being the sequencer
+    for groups that other nodes lead."""
     observer, total = Observer(SessionIds()), 0
     with Progress("leaderships moved", total, guesses=False) as progress:
         while True:
@@ -147,8 +148,9 @@ def _groups_led_by(nodes: set[int], answers: Mapping[int, NodeObservation]) -> l
 def _groups_sequenced_by(
     nodes: set[int], answers: Mapping[int, NodeObservation], silent: set[int]
 ) -> list[int]:
-    """The NOPaxos groups that other nodes lead, and whose sequencer may be on one of ``nodes``. Only a leader
-    knows its sequencer, so the groups of the leaders that are ``silent`` count too."""
+    """Returns the NOPaxos groups that are led by other nodes, but whose sequencer may be on one of ``nodes``.
+    Only a group's leader knows the sequencer. ``silent`` lists the nodes that did not answer, so the groups
+    that they lead are included too."""
     groups: set[int] = set()
     for node, answer in answers.items():
         if answer["status"].get("ordering") == NOPAXOS:
@@ -159,8 +161,8 @@ def _groups_sequenced_by(
 
 
 def _eligible_leaders(cluster: Cluster, answers: Mapping[int, NodeObservation], group: int) -> set[int]:
-    """The nodes that could take over a group's leadership from a drained node, provided that they have a
-    replica of the group."""
+    """Returns the nodes that are fit to take over a group's leadership from a drained node. The caller must
+    still check that they have a replica of the group."""
     return {
         node["node"]
         for node in cluster["nodes"]
@@ -175,14 +177,15 @@ def _eligible_leaders(cluster: Cluster, answers: Mapping[int, NodeObservation], 
 def _plan_transfers(
     answers: Mapping[int, NodeObservation], replicas: Mapping[int, Sequence[int]]
 ) -> dict[int, int]:
-    """Maps each data group to its preferred node, if that node could lead the group but does not."""
+    """Returns the leadership transfers to make, as a map from data group to the group's preferred node. A
+    group is included if its preferred node could lead it but does not."""
     transfers = {}
     statuses = [answer["status"] for answer in answers.values()]
     running = {peer["node"] for status in statuses for peer in status["nodes"] if peer["connected"]}
     for node, answer in answers.items():
         status = answer["status"]
         reachable = {peer["node"] for peer in status["nodes"] if peer["connected"]}
-        # This node would give up the leadership again.
+        # Skip a node that would give up the leadership again.
         if is_unfit(answer) or not reachable.issuperset(running):
             continue
         for replica in status["groups"]:

@@ -13,7 +13,8 @@ $ quorate quota remove shop
 
 The columns are the namespace, its `keys`, their `quota`, and whether any limit is `reached`. Then come
 `bytes`, `waiting_calls` and `watches`, each with its quota. A table omits the resources that no namespace
-limits. The last columns are the age of the count's oldest part in seconds, and whether it is `stale`.
+limits. The last two columns show how many seconds ago the oldest part of the usage was counted, and whether
+that count is `stale`.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ app: Final = App("quota", help="Quotas of namespaces: set, list, remove.")
 _Limit = Annotated[Whole | None, Parameter(metavar="N")]
 _KEY_COLUMNS: Final = (Column("namespace"), Column("keys"), Column("quota"), "reached")
 _OTHER_COLUMNS: Final = tuple((kind, f"{kind}_quota") for kind in QUOTA_KINDS[1:])
-"""The usage column and the quota column of every resource except keys."""
+"""For each resource except keys, the names of its usage column and its quota column."""
 
 
 @app.command

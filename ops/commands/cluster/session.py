@@ -50,8 +50,8 @@ _REGISTRATION_FIELDS: Final = (
 
 
 def _write_sessions(format: Format, sessions: Sequence[Row], leading_columns: Sequence[str | Column]) -> None:
-    """Prints sessions as rows that start with ``leading_columns``. The field ``holdings`` counts both what a
-    session holds and what it waits for."""
+    """Prints sessions as rows that start with ``leading_columns``. The field ``holdings`` counts both the
+    locks and leases that a session holds, and those that it waits for."""
     if format == "table":
         rows = [{**one, "held": one["holdings"] - (one["waiting"] or 0)} for one in sessions]
         write_rows(format, (*leading_columns, *_HOLDING_COLUMNS, *_TIME_COLUMNS), rows)

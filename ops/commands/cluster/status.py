@@ -7,19 +7,20 @@ A healthy group has no leader for a moment whenever its leadership moves. So whi
 command waits up to 3 s for leaders, for nodes to connect, and for replicas that are a few entries behind.
 
 **Before you restart a node**, repeat `quorate status --replicas` until it exits with code 0. The check also
-fails if a replica is on a full disk, or if a group has too few replicas or two on one host. A group with
-fewer than three replicas needs all of them. If the cluster cannot give it more, the command warns and exits
-with code 0. Nodes below feature level 5 are asked directly, at their client addresses.
+fails if a replica is on a full disk, if a group has too few replicas, or if a group has two replicas on one
+host. A group with fewer than three replicas needs all of them to be up. If the cluster cannot give such a
+group more replicas, the command warns and exits with code 0. Nodes below feature level 5 are asked directly,
+at their client addresses.
 
 **During an upgrade**, `release` is each node's version, or `unknown` if the node is too old to tell.
-`max level` is the highest [feature level](docs/run/upgrade.md#feature-levels) that it supports, and `level`
-is the cluster's. `-w simple` prints rows of the kinds `release` and `cluster`.
+`max level` is the highest [feature level](docs/run/upgrade.md#feature-levels) that the node supports, and
+`level` is the cluster's feature level. `-w simple` prints rows of the kinds `release` and `cluster`.
 
-**To compare replicas**, `--hashes` has each replica hash its state as of a marker in the group's log. A hash
-is missing if the group has no leader to log the marker, or if no further hash arrives for 20 s. A replica
-that was just restored from a snapshot can miss the marker, so try again. If `--timeout` expires first, the
-command prints the status without hashes. The cluster also
-[compares replicas by itself](docs/run/recover.md#repair-a-replica).
+**To compare replicas**, use `--hashes`. It writes a marker to each group's log, and each replica hashes its
+state at that marker. A hash is missing if the group has no leader to log the marker, or if no further hash
+arrives for 20 s. A replica that was just restored from a snapshot can miss the marker, so try again. If
+`--timeout` expires first, the command prints the status without hashes. The cluster also [compares replicas
+by itself](docs/run/recover.md#repair-a-replica).
 
 **On [PostgreSQL](docs/run/postgres.md)**, the active process answers. The output lists the database and the
 processes with their [roles](docs/reference/status.generated.md#databaseprocesses) instead of nodes.
@@ -58,18 +59,19 @@ from quorate.shards.engine.health.rates import apply_process_name
 from quorate.shards.engine.health.reachability import BROKEN_LINK_TEXT
 
 HASHES_TIMEOUT_S: Final = 600.0
-"""The default timeout with ``--hashes``. A node stops waiting 20 s after the last hash it received."""
+"""The default timeout with ``--hashes``. The answering node itself stops waiting for further hashes 20 s
+after the last hash arrived."""
 NODE_TIMEOUT_S: Final = 2.0
 """A node that takes longer than this to answer counts as down."""
 _TIMEOUT_MARGIN_S: Final = 0.1
 """The command stops waiting for hashes this long before its timeout."""
 LISTED_MAX: Final = 8
-"""The most groups or replicas that an error message lists."""
+"""An error message lists at most this many groups or replicas."""
 
 _NODE_COLUMNS: Final = ("node", "name", "client", "peer", Column("connected"))
 _RELEASE_COLUMNS: Final = ("node", "name", *RELEASE)
-"""``-w simple`` prints releases as separate rows, because scripts rely on the number of columns in
-``_NODE_COLUMNS``."""
+"""The columns of the ``release`` rows in ``-w simple``. Releases get separate rows, because scripts rely on
+the number of columns in ``_NODE_COLUMNS``."""
 _GROUP_COLUMNS: Final = (
     "group",
     "role",
@@ -82,7 +84,8 @@ _GROUP_COLUMNS: Final = (
     "slots",
 )
 _CLUSTER_COLUMNS: Final = ("level", "ordering", Column("spare_after_s", seconds, "spare after"))
-"""Top-level keys of the status. For a key that a node does not send, ``Column(key)`` prints a dash."""
+"""The columns of the cluster table, which are top-level keys of the status. Wrap a key in ``Column`` to print
+a dash when a node does not send it."""
 _DATABASE_CLUSTER_COLUMNS: Final = ("level",)
 _BACKUP_COLUMNS: Final = (
     "node",
@@ -146,7 +149,8 @@ async def status(*, hashes: Flag = False, replicas: Flag = False, common: Common
 
         first_status = await (_fetch_with_hashes(look) if hashes else look())
         status = await retry_until_final(first_status, _is_final, look)
-    # Only the first request asks for hashes: they may take minutes, and they stay valid when leaders change.
+    # Only the first request asks for hashes, because they may take minutes and stay valid when leaders
+    # change.
     for key in ("hashes", "hashes_missing", "hashes_left_out"):
         if key in first_status:
             status[key] = first_status[key]
@@ -162,8 +166,8 @@ async def status(*, hashes: Flag = False, replicas: Flag = False, common: Common
 
 
 async def _fetch_with_hashes(fetch_status: Callable[..., Awaitable[FullStatus]]) -> FullStatus:
-    """Fetches the status with hashes. If the hashes do not arrive in time, returns a status without them,
-    fetched shortly before the timeout, which may show the cause."""
+    """Fetches the status with hashes. If the hashes do not arrive in time, returns a status without hashes.
+    That status is fetched shortly before the timeout, so it may show the cause of the delay."""
     deadline = trio.current_effective_deadline() - _TIMEOUT_MARGIN_S
     statuses: list[FullStatus] = []
 
@@ -181,15 +185,15 @@ async def _fetch_with_hashes(fetch_status: Callable[..., Awaitable[FullStatus]])
 
 
 def _leaderless_groups(status: FullStatus) -> Sequence[int]:
-    """The cluster's groups that have no leader, including groups of which the answering node has no
-    replica."""
+    """Returns the groups that have no leader. This includes groups that have no replica on the answering
+    node."""
     return status["led"]["leaderless"] if "led" in status else ()
 
 
 def _is_final(status: FullStatus) -> bool:
-    """Whether the command can stop polling: all groups have leaders and their replicas follow, or at least
-    half of the nodes are down. A broken link is never final, because peers take a second to connect to a node
-    that has just started."""
+    """Whether the command can stop polling. It can stop if all groups have leaders and up-to-date replicas,
+    or if at least half of the nodes are down. It keeps polling while a link is broken, because peers take a
+    second to connect to a node that has just started."""
     if any(reason["text"].endswith(BROKEN_LINK_TEXT) for reason in status.get("health", ())):
         return False
     all_have_leaders = (
@@ -212,7 +216,8 @@ def check_leaders(status: FullStatus) -> None:
 
 
 def check_replicas(status: FullStatus) -> None:
-    """Raises Failure unless every group is as safe from the loss of a host as the cluster can make it."""
+    """Raises Failure if stopping one host could stop a group. If the cluster is too small to prevent that,
+    only prints a warning."""
     if "database" in status and not status["database"]["standbys"]:
         raise Failure("no standby could take over at once: start one, or let it catch up", UNAVAILABLE)
     if "led" not in status:
@@ -308,8 +313,8 @@ def _cluster_table(status: FullStatus) -> Iterator[_Table]:
 
 
 def _node_table(status: FullStatus) -> _Table:
-    """Builds the table of nodes. A node that is up but reports no release shows "unknown", so that it does
-    not look down."""
+    """Builds the table of nodes. If a node is up but reports no release, its release is shown as "unknown",
+    so that the node does not look down."""
     up = {node["node"] for node in running(status)}
     rows = [
         {**node, "release": node.get("release") or ("unknown" if node["node"] in up else None)}

@@ -52,14 +52,16 @@ class Survey:
         self._clients: Final[dict[str, Client]] = {}
         """A client for each node, by the node's address."""
         self._ready: Final[dict[str, trio.Event]] = {}
-        # holds at most one address per node
+        # The channel is unbounded, but holds at most one address per node.
         self._send, self._receive = trio.open_memory_channel[str](math.inf)
         self.status = cast(NodeStatus, {"nodes": []})
-        """The last status of the node to which ``client`` is connected. Complete after :meth:`ask`."""
+        """The latest status of the node to which ``client`` is connected. It is a placeholder until the first
+        call of :meth:`ask`."""
         self._answers: Mapping[int, NodeStatus] = {}
 
     async def last_answers(self, nodes: Iterable[Node]) -> Mapping[int, NodeStatus]:
-        """The statuses of these nodes from the last survey, without asking them again."""
+        """Returns the statuses that these nodes gave in the last call of :meth:`ask`, without asking them
+        again."""
         node_ids = {node["node"] for node in nodes}
         return {node: status for node, status in self._answers.items() if node in node_ids}
 

@@ -37,8 +37,8 @@ from quorate.shards.engine.health.rates import Statuses, build_frame
 
 INTERVAL_S: Final = 1.0
 _NODE_TIMEOUT_S: Final = 1.0
-"""A node that takes longer than this to answer is shown as down. It scales with the cluster's election
-timeout."""
+"""A node that takes longer than this to answer is shown as down. The timeout is scaled by the cluster's
+election timeout."""
 _SHARD_MAP_TIMEOUT_S: Final = 3.0
 
 
@@ -81,7 +81,7 @@ async def _generate_frames(
 ) -> AsyncGenerator[Row, None]:
     previous_answers: Statuses | None = None
     previous_time = trio.current_time()
-    # Continue on failure: a node that is not ready is shown too.
+    # Ignore a failure here, because the page must also work with a node that is not ready.
     with trio.move_on_after(_SHARD_MAP_TIMEOUT_S), suppress(QuorateError):
         await client.shard_map()  # The shard map carries the cluster's election timeout.
     while True:

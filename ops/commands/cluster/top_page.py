@@ -29,9 +29,10 @@ REASONS_MAX: Final = 3
 WAITING_MAX: Final = 3
 SLOW_MAX: Final = 2
 SLOW_SHOWN_S: Final = 60.0
-"""A page shows slow calls for this long."""
+"""A slow call stays on the page for this many seconds."""
 GROUPS_MIN: Final = 3
-"""In a small terminal, this many groups take precedence over waiting sessions and slow calls."""
+"""In a small terminal, room is reserved for this many groups before waiting sessions and slow calls are
+shown."""
 _TABLE_HEADER_LINES: Final = 3
 """The lines that a table needs besides its rows: an empty line, the column titles and a rule."""
 
@@ -68,7 +69,7 @@ GROUP_COLUMNS: Final = (
     Column("replicas"),
 )
 _SIMPLE_GROUP_COLUMNS: Final = tuple(column for column in GROUP_COLUMNS if column.name != "reads_s")
-"""Scripts rely on the column positions of ``-w simple``, so new columns are left out of that format."""
+"""The group columns of ``-w simple``. Scripts rely on the column positions, so newer columns are left out."""
 _DROPPABLE_COLUMNS: Final = (
     "client",
     "groups",

@@ -1,9 +1,9 @@
-"""Clients for operator commands. If a command has to wait, its client reports which node it waits for, and
-what to do.
+"""Opens clients for operator commands. If a command has to wait, its client reports which node is holding the
+command up, and what the operator can do.
 
 These functions wrap the clients of ``ops/cli/common.py``. While a slow command runs, a background task checks
 the cluster's health as ``status`` does. The cause is then already known when the command fails, so reporting
-it does not extend the timeout. ``shards/engine/health/waits.py`` builds the text of the cause.
+the cause does not extend the timeout. ``shards/engine/health/waits.py`` builds the text of the cause.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ FIRST_POLL_S: Final = 1.0
 POLL_S: Final = 3.0
 ANSWER_TIMEOUT_S: Final = 2.0
 REPORT_INTERVAL_S: Final = 10.0
-"""While a command keeps waiting, it prints any new causes at this interval."""
+"""The interval at which a waiting command prints any new reasons for its wait."""
 CAUSES_MAX: Final = 3
 
 
@@ -116,7 +116,7 @@ class _WaitCauses:
         while True:
             try:
                 verdict = await condition.ask(await status_of(client), ANSWER_TIMEOUT_S)
-            # Ignore it: the command either gets the same error itself, or is not affected.
+            # Ignore the error. Either the command gets the same error itself, or the command is not affected.
             except QuorateError:
                 verdict = {}
             self._latest = verdict.get("awaited", [])[:CAUSES_MAX]
@@ -124,6 +124,6 @@ class _WaitCauses:
 
 
 async def _skip_direct_queries(nodes: Sequence[Node]) -> dict[int, NodeStatus]:
-    """Returns no statuses instead of asking nodes directly. Another client would read the credentials again,
-    which fails if they came from a pipe."""
+    """Returns no statuses, instead of asking nodes directly. Asking them would need another client, which
+    would read the credentials again. That fails if the credentials came from a pipe."""
     return {}

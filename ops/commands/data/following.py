@@ -37,7 +37,7 @@ async def consume_rows(
     count: int | None,
 ) -> int:
     """Calls ``take`` with each row. Stops after ``count`` rows, on a signal, at the timeout, or at the end of
-    ``rows``. Returns the exit code: the timeout is an error only if ``count`` is given and fewer rows
+    ``rows``. Returns the exit code. The timeout counts as an error only if ``count`` is given and fewer rows
     arrived."""
     received_signals: list[int] = []
     rows_left = math.inf if count is None else count
@@ -99,9 +99,9 @@ def declare_watch(
     always_previous: bool = False,
     has_paths: bool = False,
 ) -> None:
-    """Adds the command ``watch`` to a type. ``keyed`` adds ``--key`` and ``--prefix``, ``listed`` adds
-    ``--initial``, ``has_paths`` adds ``--path``. ``always_previous`` prints the previous values without
-    ``--previous``."""
+    """Adds the ``watch`` command to a primitive type's commands. ``keyed`` adds the options ``--key`` and
+    ``--prefix``. ``listed`` adds ``--initial``. ``has_paths`` adds ``--path``. With ``always_previous``, the
+    command always prints previous values, and has no ``--previous`` option."""
     handle_type: Any = handle_class(commands.type)
     has_previous = "previous" in signature(handle_type.watch).parameters
     has_revisions = "revision" in signature(handle_type.watch).parameters

@@ -21,7 +21,7 @@ $ quorate namespace delete trial --yes
 - Without `--timeout`, the command gives up when it has deleted nothing for 10 s, with exit code 6.
 - An empty name is refused, because it may come from an unset shell variable. Use `--default`.
 - You need the right `admin` for the namespace. The command stops at the first primitive that you may read but
-  not delete. It skips those that you may not read.
+  not delete. It skips primitives that you may not read.
 - Quotas and rights apply again when the namespace is reused. Remove them with [`quota remove`](#quota-remove)
   and [`role set`](#role-set).
 """
@@ -139,8 +139,8 @@ async def _count_primitives(client: Client, namespace: str, limit: int) -> int:
 
 
 async def _delete_primitives(client: Client, common: CommonOptions, namespace: str) -> int:
-    """Deletes the namespace's primitives, and returns how many. If it fails or is interrupted, it reports how
-    many it has deleted."""
+    """Deletes the namespace's primitives, and returns how many were deleted. If the deletion fails or is
+    interrupted, reports how many were deleted so far."""
     deleted = 0
     scope = trio.move_on_after(common.limit_s)
 
@@ -160,7 +160,7 @@ async def _delete_primitives(client: Client, common: CommonOptions, namespace: s
             return await Namespaces(client.driver).delete(namespace, advance)
     except QuorateError as error:
         code, text = explain(error)
-        code = UNKNOWN if code == UNAVAILABLE else code  # UNAVAILABLE would promise that nothing has changed.
+        code = UNKNOWN if code == UNAVAILABLE else code  # UNAVAILABLE would imply that nothing was deleted.
         raise Failure(f"{text}; {unfinished()}" if deleted else text, code) from None
     except (KeyboardInterrupt, trio.Cancelled):
         notice(unfinished())

@@ -92,7 +92,8 @@ def declare_sorted_commands(commands: Commands[Any], things: str, shown: Callabl
 
 
 def check_removal(start: Any, end: Any, prefix: Any) -> None:
-    """Raises UsageError if the range to remove covers everything, which an unset shell variable can cause."""
+    """Raises UsageError if the range to remove covers everything. An unset shell variable can cause that by
+    accident."""
     if start is None and end is None and prefix is None:
         raise UsageError("name a range or a prefix, or use `clear` to remove everything")
     if prefix in ("", b""):

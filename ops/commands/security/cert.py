@@ -9,8 +9,8 @@ quorate cert client alice
 ```
 
 Each of these writes a `.crt` and a `.key` file, and prints the files, the hosts and the expiry date. Only you
-can read the keys. A certificate never outlives its CA: if `--days` goes further, the certificate expires with
-the CA, and the command warns.
+can read the keys. A certificate never outlives its CA: if `--days` exceeds the CA's validity, the certificate
+expires with the CA, and the command warns.
 """
 
 from __future__ import annotations
@@ -46,8 +46,8 @@ def ca(
 ) -> int:
     """Create a CA, which signs the certificates of nodes and clients.
 
-    Nodes and clients need its ca.crt, and etcd clients its ca-certificates-only.pem. Keep ca.key secret:
-    anyone who has it can add a node.
+    Nodes and clients need the file ca.crt. etcd clients need ca-certificates-only.pem instead. Keep ca.key
+    secret: anyone who has it can add a node.
 
     Parameters
     ----------
@@ -109,7 +109,8 @@ def client(
     force: Flag = False,
     write: GlobalFormat = "table",
 ) -> int:
-    """Create the certificate and the key of a client. Nodes refuse it at their peer port.
+    """Create the certificate and the key of a client. Nodes do not accept a client certificate at their peer
+    port.
 
     Parameters
     ----------
@@ -133,11 +134,13 @@ def client(
 def revoke(name: str, /, *, directory: Folder = DIRECTORY, write: GlobalFormat = "table") -> int:
     """Revoke a lost or stolen certificate of a node or a client.
 
-    This adds it to a revocation list in ca.crt, and prints the length of the list. Copy that file to all
+    This adds the certificate to a revocation list in ca.crt, and prints the length of the list. Copy that
+    file to all
     nodes: within two seconds they refuse the certificate, and close its connections. Only then create a new
     certificate, with --force.
 
-    etcd clients cannot read the list, so ca-certificates-only.pem has the same certificates without it.
+    etcd clients cannot read the list, so ca-certificates-only.pem has the same CA certificates but no
+    revocation list.
 
     Parameters
     ----------

@@ -58,7 +58,8 @@ async def set_(
     together: Annotated[str | None, NON_EMPTY, Parameter(metavar="KEY")] = None,
     common: CommonOptions = DEFAULTS,
 ) -> int:
-    """Grant a right to a role. Without options it applies to everything; each option narrows it.
+    """Grant a right to a role. Without options, the right applies to everything. Each option narrows its
+    scope.
 
     A role may have several rights, one for each combination of options. The highest right that matches a
     primitive applies.
@@ -101,7 +102,7 @@ async def set_(
 
 @app.command
 async def ls(*, common: CommonOptions = DEFAULTS) -> int:
-    """List the rights of all roles. A role without rights has one row with the right none."""
+    """List the rights of all roles. A role without rights is shown as one row, whose right is "none"."""
     async with reading(common) as client:
         rights = await fetch_access_rows(partial(administer, client), "roles")
     write_rows(common.write, _RIGHT_COLUMNS, [{**one, "names": _format_names(one)} for one in rights])

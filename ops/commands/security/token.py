@@ -27,8 +27,8 @@ from quorate.router.wire.answers import AccessPage
 app: Final = App("token", help="Tokens that authenticate clients: create, list, revoke.")
 _YEAR_10000_S: Final = 253_402_300_800
 _EXPIRY_S_MAX: Final = 1 << 62
-"""Later expiry times are capped at this value, so that they can be sent. The cluster then refuses them with a
-clear error."""
+"""The largest expiry time that the command sends. A later time is capped at this value, so that it can still
+be encoded. The cluster then refuses it with a clear error."""
 
 
 def _format_date(seconds: int | None) -> str:
@@ -84,7 +84,8 @@ async def create(
     text, token = new_token(user, note)
     expiry_argument = [] if expires is None else [min(token.created_s + math.ceil(expires), _EXPIRY_S_MAX)]
     if file is not None:
-        # Write the file first, so that a failed write leaves no token in the cluster whose secret is lost.
+        # Write the file first. Otherwise a failed write would leave the cluster with a token whose secret is
+        # lost.
         _write_token_file(file, text)
     try:
         async with changing(common) as client:
@@ -107,7 +108,7 @@ def _write_token_file(file: Path, token: str) -> None:
 
 @app.command
 async def ls(*, common: CommonOptions = DEFAULTS) -> int:
-    """List tokens by their ids, which are the part of a token between its two underscores."""
+    """List the tokens with their ids. An id is the part of a token between its two underscores."""
     async with reading(common) as client:
         tokens = await fetch_access_rows(partial(administer, client), "tokens")
     write_rows(

@@ -42,12 +42,13 @@ _USER_COLUMNS: Final = ("name", Column("roles"), Column("tokens"))
 async def run_access_change(
     common: CommonOptions, own_answer: Callable[[AccessPage], Row | None], operation: str, *arguments: object
 ) -> Row:
-    """Runs an operation that may take away the caller's own right to administer, and returns its answer.
+    """Runs an operation that may take away the caller's own admin right, and returns the operation's answer.
 
-    The nodes reject a caller as soon as they apply the change, which is before they answer. If the change
-    concerns the caller, that refusal proves that it has worked. The client may also repeat the request at a
-    node that lags, and be told that nothing is left to remove. ``own_answer`` returns the answer for both
-    cases, or None if the change concerns another user.
+    If the change affects the caller, the cluster's answer can be misleading in two ways. First, nodes reject
+    the caller as soon as they apply the change, before they answer. That refusal proves that the change has
+    worked. Second, the client may repeat the request at a lagging node, and be told that nothing is left to
+    remove. ``own_answer`` returns the answer to report in both cases. It returns None if the change affects
+    another user.
     """
     async with changing(common) as client:
         access = await fetch_access_summary(partial(administer, client))

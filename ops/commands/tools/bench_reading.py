@@ -44,7 +44,7 @@ from quorate.ops.cli.tables import printable
 from quorate.router.extras import format_install_hint
 
 WORSE_LISTED_MAX: Final = 3
-"""The most worsened measurements that the final error message lists."""
+"""The final error message lists at most this many of the measurements that got worse."""
 _CHANGED: Final = (Verdict.BETTER, Verdict.WORSE)
 
 
@@ -283,8 +283,8 @@ def _summarize_spread(figure: str, spread: Spread) -> dict[str, Any]:
 
 
 def _describe_unmatched(unmatched_loads: Iterable[Unmatched], loads: Mapping[Shape, str]) -> Iterator[str]:
-    """Yields a line for each load that only one side measured. Loads with the same measurements share a
-    line."""
+    """Yields a line for each load that only one side of the comparison measured. Loads that have the same set
+    of measurements share a line."""
     lines: dict[tuple[str, str, str, tuple[str, ...]], list[str]] = {}
     for unmatched in unmatched_loads:
         key = (unmatched.side, unmatched.subject, unmatched.shape.workload, unmatched.figures)

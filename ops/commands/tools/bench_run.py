@@ -130,10 +130,10 @@ def run(
 ) -> int:
     """Measure systems one after the other, and save the results.
 
-    Options that take a list are measured in all combinations. Without --url, each system, number of groups
-    and repeat gets a new cluster; only one cluster runs at a time. The results are saved after every
-    measurement. Exit code 1: a measurement gave no result. Failed calls are part of a result, and do not
-    change the exit code.
+    Options that take a list are measured in all combinations. Without --url, a new cluster is started for
+    each combination of system, number of groups and repeat. Only one cluster runs at a time. The results are
+    saved after every measurement. Exit code 1: a measurement gave no result. Failed calls are part of a
+    result, and do not change the exit code.
 
     Parameters
     ----------
@@ -175,8 +175,8 @@ def run(
     value_bytes
         Sizes of the values.
     keys
-        Number of keys to write and read. Each measurement first writes them all; on a running cluster, at
-        --rate keys a second.
+        Number of keys to write and read. Each measurement first writes all keys. On a running cluster, it
+        writes --rate keys a second.
     distribution
         How write, read, read-sequential, mixed and values choose their keys. zipfian: a few keys get most
         calls, as in YCSB.
@@ -192,8 +192,8 @@ def run(
     watchers
         Number of watchers in the workload fanout, each with its own connection.
     idle_watchers
-        Beside each load, this many more clients watch a key that never changes. Each has its own connection,
-        and they run in another process than the load.
+        Number of extra clients that watch a key that never changes, during each load. Each has its own
+        connection, and they run in a separate process from the load.
     processes
         Divide the callers, the clients and the rate among this many load processes, which start together.
     nodes
@@ -288,8 +288,8 @@ def run(
             )
             load_shapes = with_options(load_shapes, options, default_callers=not callers and not clients)
         if running_cluster is not None:
-            # The --max-p99 search overloads the cluster on purpose and prepares data for every rate, so its
-            # preparation is not rate-limited.
+            # Do not rate-limit the preparation for a --max-p99 search. That search overloads the cluster on
+            # purpose, and prepares data for every rate.
             running_cluster = replace(running_cluster, paces_preparation=max_p99 is None)
             _announce_preparation(running_cluster, load_shapes)
         systems: list[Subject] = (
@@ -412,8 +412,8 @@ def _select_subjects(names: Sequence[str], *, tls: bool) -> list[Subject]:
 def _filter_capable(
     subjects: Sequence[Subject], load_shapes: Sequence[Shape], *, are_named: bool
 ) -> list[Subject]:
-    """Returns the systems that support the loads' options and client counts. Other systems are skipped with a
-    notice, or raise UsageError if the user named them."""
+    """Returns the systems that support the loads' options and client counts. Any other system is skipped with
+    a notice. If the user named that system explicitly, raises UsageError instead."""
     capable = []
     for subject in subjects:
         max_clients = max(
@@ -491,7 +491,8 @@ def _build_plan(
 
 
 def _execute(plan: Plan, results: Run, path: Path, data: Path | None) -> None:
-    """Runs the plan. Results go into ``results`` and the file at ``path``, even if the run is interrupted."""
+    """Runs the plan. Stores the measurements in ``results`` and in the file at ``path``, even if the run is
+    interrupted."""
     subjects = ", ".join(subject.name for subject in plan.subjects)
     duration = show_seconds(plan.total_s)
     notice(f"{'about ' if plan.rates > 1 else ''}{plan.count} measurements of {subjects}: about {duration}")

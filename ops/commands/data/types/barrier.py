@@ -81,7 +81,7 @@ def run(
 
 @commands.create_and_wait
 async def wait(barrier: Barrier) -> Answer:
-    """Wait until all parties wait, and print the arrival number, from 0.
+    """Wait until all parties have arrived, and print this party's arrival number, counted from 0.
 
     Without --timeout, it waits indefinitely. Exit code 4: the timeout expired, or the barrier
     is broken.

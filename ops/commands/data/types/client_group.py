@@ -119,7 +119,7 @@ async def forget(group: Group, id: KeyArgument, /) -> Answer | None:
 async def send(group: Group, id: KeyArgument, value: ValueArgument, /) -> Answer | None:
     """Send a message to a member, wait until it is acknowledged, and print the reply.
 
-    Exit code 3: there is no such member, or it left first. Exit code 4: the timeout expired.
+    Exit code 3: there is no such member, or it left before acknowledging. Exit code 4: the timeout expired.
     """
     reply = await group.send(id, value)
     return None if reply is None else Answer(_reply_row(reply), shown(reply.value))
@@ -127,7 +127,8 @@ async def send(group: Group, id: KeyArgument, value: ValueArgument, /) -> Answer
 
 @commands.wait
 async def send_any(group: Group, value: ValueArgument, /) -> Answer:
-    """Send a message to any one member, wait until it is acknowledged, and print the member and its reply.
+    """Send a message to an arbitrary member, wait until it is acknowledged, and print the member and its
+    reply.
 
     Exit code 4: the timeout expired.
     """

@@ -71,7 +71,7 @@ async def discard(numbers: CounterMap, key: KeyArgument, number: Positive = 1, /
     Parameters
     ----------
     number
-        The most to subtract.
+        The maximum amount to subtract.
     """
     subtracted = await numbers.discard(key, number)
     return Answer({"key": key, "discarded": subtracted}, str(subtracted), DONE if subtracted else NOT_FOUND)

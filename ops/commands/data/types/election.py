@@ -108,7 +108,7 @@ async def leader(election: Election) -> Answer | None:
 async def observe(
     election: Election, /, *, count: Positive | None = None, common: CommonOptions = DEFAULTS
 ) -> int:
-    """Print the leader, and each new one as it takes over, until interrupted.
+    """Print the current leader, and then each new leader as it takes over, until interrupted.
 
     Parameters
     ----------

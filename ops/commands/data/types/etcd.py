@@ -273,7 +273,7 @@ declare_compact(commands)
 
 @commands.query
 async def history(entries: Etcd) -> Answer:
-    """Print the oldest and the latest revision that can be read. An oldest revision of 0 means that all can
-    be read."""
+    """Print the oldest and the latest revision that can be read. An oldest revision of 0 means that no
+    revision has been compacted."""
     bounds = await entries.history()
     return Answer({"oldest": bounds.oldest, "latest": bounds.latest}, parts=True)

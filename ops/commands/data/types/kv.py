@@ -185,15 +185,15 @@ _SYNTAX_HINT: Final = (
 
 @commands.create
 async def transact(entries: Kv, /, *steps: str) -> Answer:
-    """Check entries, then change and read entries, atomically.
+    """Atomically check conditions on entries, and then change or read entries.
 
     Each check and each step is one quoted argument. Checks: 'if KEY exists', 'if KEY missing', 'if KEY value
-    = VALUE' and 'if KEY revision = N'. Instead of revision you can check created, changes or lease. Values
-    also allow `!=`, and numbers `!=`, `<` and `>`. Steps: 'put KEY VALUE', 'get KEY' and 'remove KEY'. A key
-    is text without spaces, and KEY* means all keys with that prefix.
+    = VALUE' and 'if KEY revision = N'. Instead of revision you can check created, changes or lease. You can
+    also compare values with `!=`, and numbers with `!=`, `<` and `>`. Steps: 'put KEY VALUE', 'get KEY' and
+    'remove KEY'. A key is text without spaces, and KEY* means all keys with that prefix.
 
-    The steps before `else` run if all checks hold, and those after it otherwise. The command prints the
-    entries that it read. Exit code 4: a check does not hold.
+    If all checks hold, the steps before `else` run. Otherwise the steps after `else` run. The command prints
+    the entries that it read. Exit code 4: a check does not hold.
 
     Parameters
     ----------
@@ -311,7 +311,7 @@ declare_compact(commands)
 
 @commands.query
 async def history(entries: Kv) -> Answer:
-    """Print the oldest and the latest revision that can be read, and for how many seconds they are kept."""
+    """Print the oldest and the latest readable revision, and for how many seconds revisions are kept."""
     bounds = await entries.history()
     return Answer({"oldest": bounds.oldest, "latest": bounds.latest, "seconds": bounds.seconds}, parts=True)
 

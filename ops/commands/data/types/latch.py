@@ -30,7 +30,7 @@ app: Final = commands.app
 
 @commands.create
 async def count_down(latch: Latch, number: Positive = 1, /) -> Answer:
-    """Lower the count, and print what is left. At 0, all waiting commands return.
+    """Lower the count, and print the remaining count. When the count reaches 0, all waiting commands return.
 
     Parameters
     ----------

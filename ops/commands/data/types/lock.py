@@ -23,9 +23,9 @@ exit code 42
 Locks are granted in request order. `--timeout` limits the wait for the lock, not COMMAND. `--delay` gives a
 COMMAND on a partitioned host time to stop before the next holder starts.
 
-COMMAND can briefly run without its lock: after its host or container was paused, if all `quorate` processes
-are killed at once, or if it runs as another user and cannot be stopped. So the resource that it writes to
-should [check the fencing token](docs/use/locks.md#fencing).
+COMMAND can briefly run without its lock. That can happen after its host or container was paused, if all
+`quorate` processes are killed at once, or if COMMAND runs as another user and cannot be stopped. So the
+resource that COMMAND writes to should [check the fencing token](docs/use/locks.md#fencing).
 
 | Event | Result |
 |---|---|
@@ -44,11 +44,11 @@ keeps the lock until COMMAND exits.
 
 With `--also`, the locks are acquired in the order of their names, so two commands cannot deadlock.
 `QUORATE_NAME` then has all names, and `QUORATE_FENCING_TOKENS` their tokens, both in the order given and
-separated by spaces. Send each resource the token of its own lock. `QUORATE_FENCING_TOKEN` is only the
-highest, and the next holder of one of the locks may get a lower one.
+separated by spaces. Send each resource the token of its own lock. `QUORATE_FENCING_TOKEN` has only the
+highest of these tokens, and the next holder of one of the locks may get a lower token.
 
 `quorate` runs as two processes. The one that you start forwards signals, and its child holds the lock and
-runs COMMAND. If one is killed, the other stops COMMAND.
+runs COMMAND. If either process is killed, the other stops COMMAND.
 
 - At a terminal, COMMAND keeps the terminal even if standard input is redirected, so `ssh` and `sudo` can ask
   for passwords.
@@ -110,8 +110,8 @@ def run(
     ----------
     also
         Another lock to hold at the same time; may be given several times. COMMAND runs when all are
-        acquired, and has their tokens in QUORATE_FENCING_TOKENS, in the order given. If one is lost, all are
-        released.
+        acquired, and has their tokens in QUORATE_FENCING_TOKENS, in the order given. If any lock is lost, all
+        are released.
     delay
         If this session is lost while COMMAND runs, the lock stays unavailable for this long.
     no_wait

@@ -39,7 +39,7 @@ app: Final = commands.app
 
 @commands.change
 async def append(log: Log, value: ValueArgument, /, *more: ValueArgument) -> Answer:
-    """Append entries, and print the index of the first one; the others follow it.
+    """Append entries, and print the index of the first new entry. The others get the following indexes.
 
     Parameters
     ----------

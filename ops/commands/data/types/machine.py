@@ -111,7 +111,7 @@ async def upgrade(
             except QuorateError as error:
                 if not all or isinstance(error, UpgradeNeeded):
                     raise
-                # ConfigMismatch means another class, so skip it silently.
+                # ConfigMismatch means that the machine has another class, so skip it silently.
                 if not isinstance(error, ConfigMismatch):
                     notice(f"{format_name(machine_name)}: {one_line(error)}")
                     code = FAILED
@@ -150,8 +150,8 @@ async def failed(machine: Machine, /) -> Rows | None:
 async def retry(machine: Machine, /, *ids: CallId, all: Flag = False) -> Answer | None:
     """Run failed timers or hooks again, and print how many succeeded.
 
-    They run with the machine's current version, so upgrade it first. A call that fails again is kept, its
-    error is printed, and the exit code is 1. Exit code 3: there is no such machine or call.
+    The calls run with the machine's current version, so upgrade the machine first. A call that fails again is
+    kept, its error is printed, and the exit code is 1. Exit code 3: there is no such machine or call.
 
     Parameters
     ----------
@@ -195,7 +195,7 @@ async def _handle_failed(
         try:
             if await action(id):
                 handled += 1
-            elif not all:  # With --all, an earlier retry may have cancelled it.
+            elif not all:  # With --all, an earlier retry may have cancelled this call.
                 notice(f"there is no failed call {id}")
                 code = code or NOT_FOUND
         except QuorateError as error:

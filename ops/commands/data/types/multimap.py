@@ -38,7 +38,7 @@ app: Final = commands.app
 
 @commands.create
 async def put(of: Multimap, key: KeyArgument, value: ValueArgument, /, *more: ValueArgument) -> Answer:
-    """Add values to a key, and print how many of them the key did not have yet."""
+    """Add values to a key, and print how many of them were new."""
     return answer_with(key=key, added=await of.put_many([(key, one) for one in (value, *more)]))
 
 
@@ -50,7 +50,7 @@ async def get(of: Multimap, key: KeyArgument, /, *, limit: Positive | None = Non
 
 @commands.query
 async def contains(of: Multimap, key: KeyArgument, value: ValueArgument, /) -> Answer:
-    """Exit with code 0 if a key has a value, or 3 if not.
+    """Exit with code 0 if the key has the given value, or 3 if not.
 
     Parameters
     ----------
@@ -62,7 +62,7 @@ async def contains(of: Multimap, key: KeyArgument, value: ValueArgument, /) -> A
 
 @commands.create
 async def replace(of: Multimap, key: KeyArgument, value: ValueArgument, /, *more: ValueArgument) -> Answer:
-    """Replace all values of a key, and print how many it had."""
+    """Replace all values of a key, and print how many values the key had before."""
     return answer_with(key=key, replaced=await of.replace_values(key, (value, *more)))
 
 

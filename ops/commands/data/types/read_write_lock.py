@@ -44,7 +44,7 @@ def read(
     grace: Seconds = GRACE_S,
     common: Naming = NAMING,
 ) -> int:
-    """Acquire a lock for reading, together with other readers, run COMMAND, and release the lock.
+    """Acquire a shared lock for reading, run COMMAND, and release the lock.
 
     Example: quorate read-write-lock read prices -- ./report
 

@@ -110,7 +110,7 @@ async def holders(semaphore: Semaphore, /, *, limit: Positive | None = None) -> 
 
 @commands.change
 async def resize(semaphore: Semaphore, permits: Positive, /) -> Answer:
-    """Set the total number of permits. Current holders keep theirs.
+    """Set the total number of permits. Current holders keep their permits.
 
     Parameters
     ----------

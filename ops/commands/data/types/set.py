@@ -70,7 +70,7 @@ async def remove(elements: Set, element: ElementArgument, /, *more: ElementArgum
 
 @commands.query
 async def contains(elements: Set, element: ElementArgument, /) -> Answer:
-    """Exit with code 0 if the set has an element, or 3 if not.
+    """Exit with code 0 if the set contains the given element, or 3 if not.
 
     Parameters
     ----------

@@ -73,7 +73,7 @@ async def append(
     prefix
         The beginning of the key. An increasing sequence number is appended.
     """
-    # append raises TypeError for an int
+    # If the prefix is an int, append() raises TypeError.
     key = await entries.append(prefix, value, ttl=ttl)  # type: ignore[arg-type]
     return answer_with(key=key)
 

@@ -50,10 +50,10 @@ async def get(value: Value) -> Answer | None:
 
 @commands.check
 async def check(value: Value, revision: Revision, /) -> Answer:
-    """Check that the value has a revision, and change nothing.
+    """Check that the value has the given revision, without changing anything.
 
-    As a step of `quorate transact`, it guards the other steps. Needs feature level 15. Exit code 4: the
-    revision differs.
+    As a step of `quorate transact`, it makes the other steps conditional on that revision. Needs feature
+    level 15. Exit code 4: the revision differs.
 
     Parameters
     ----------

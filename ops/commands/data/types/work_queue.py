@@ -33,7 +33,7 @@ failed, or too many workers were lost while they held the task. With `--errors`,
 `error` of a dead letter's last attempt.
 
 The table and JSON also name the `worker` of each assigned task, with its `host` and `session`, and the
-seconds since it took the task. That needs the right `admin` for everything.
+seconds since it took the task. To see these, you need the right `admin` for everything.
 
 ## work-queue set-limits
 
@@ -41,8 +41,8 @@ seconds since it took the task. That needs the right `admin` for everything.
 
 ## work-queue watch
 
-The key of an event is a task's id. The kind `returned` means that the task waits again, and `died` that it is
-a dead letter.
+The key of an event is a task's id. The kind `returned` means that the task is waiting again, and `died` means
+that the task has become a dead letter.
 """
 
 from __future__ import annotations
@@ -97,7 +97,7 @@ async def submit(
     ttl: Seconds | None = None,
     key: str | None = None,
 ) -> Answer:
-    """Add tasks, and print the id of the first one; the ids of the others follow it.
+    """Add tasks, and print the id of the first new task. The other tasks get the following ids.
 
     Parameters
     ----------
@@ -110,7 +110,7 @@ async def submit(
     ttl
         Remove the tasks if they still wait for a worker after this time.
     key
-        Add nothing while a ready, delayed or assigned task has this key, and print that task's id.
+        If a ready, delayed or assigned task already has this key, add nothing, and print that task's id.
     """
     if key is not None:
         if more:
@@ -149,13 +149,13 @@ def run(
     If the task is lost while COMMAND runs, COMMAND gets TERM, and KILL after the grace period.
 
     Without --timeout, it waits for a task indefinitely. The exit code is that of COMMAND, or 4
-    if there was no task, or 8 if it was lost.
+    if there was no task, or 8 if the task was lost.
 
     Parameters
     ----------
     retry_in
-        Time until the task is tried again if COMMAND fails. Without this option, it doubles after the tenth
-        attempt, up to a minute.
+        Time until the task is tried again if COMMAND fails. Without this option, the delay doubles after the
+        tenth attempt, up to a minute.
     retry_max
         Double the --retry-in time with each attempt, up to this limit.
     session_timeout
@@ -309,8 +309,9 @@ async def remove(queue: WorkQueue, id: Whole, /) -> Answer | None:
 
 
 async def _queue_exists(queue: WorkQueue) -> bool:
-    """Whether the queue exists; prints a notice if not. Callers check first, because a write would create a
-    queue under a mistyped name or namespace. Always True in a transaction's step, which cannot check."""
+    """Returns whether the queue exists, and prints a notice if it does not. Commands call this first, because
+    a write would create a queue under a mistyped name or namespace. Inside a transaction's step the check is
+    impossible, so this always returns True there."""
     if queue._port.gathering.step is not None or await queue.exists():
         return True
     notice(f"there is no work queue {format_name(queue.name)} in the namespace {queue.namespace!r}")
@@ -351,7 +352,7 @@ async def set_limits(
     per
         The time to which --rate refers.
     burst
-        This many tasks may start together after a pause.
+        The maximum number of tasks that may start together after an idle period.
     running
         Workers have at most this many tasks at once; 0 pauses the queue.
     """
