@@ -209,7 +209,7 @@ async def configure(queue: WorkQueue, /, *, attempts: Whole) -> Answer:
 
 @commands.query
 async def stats(queue: WorkQueue) -> Answer:
-    """Print the numbers of tasks by state, and of waiting workers."""
+    """Print the number of tasks in each state, and the number of waiting workers."""
     return Answer({"name": queue.name, **asdict(await queue.stats())}, parts=True)
 
 
