@@ -4,12 +4,13 @@ Bytes that have left this process wait in the kernel, in routers and in proxies,
 overtake them. TCP fills all of these buffers, which can hold seconds of a slow link. So the sender puts MARK
 frames between its data, and the peer answers each with a RECEIPT.
 
-The window grows while the round trip from MARK to RECEIPT is shorter than a target, and shrinks while it is
-longer, as in FAST TCP. It never exceeds what the peer has confirmed within that time, plus a minimum, so an
-idle connection begins small again.
+The window grows while the round trip from MARK to RECEIPT is shorter than a target, and shrinks while the
+round trip is longer, as in FAST TCP. The window never exceeds the bytes that the peer has acknowledged within
+the last target interval, plus a minimum. So an idle connection starts with a small window again.
 
-Receipts wait behind the data of the other direction, so the end with the longer target would starve the other
-end. Each RECEIPT therefore carries the shortest round-trip time, and both ends use the same value.
+Receipts wait behind the data of the other direction, so if the two ends had different targets, the end with
+the longer target would starve the other end. Each RECEIPT therefore carries the shortest round-trip time, and
+both ends use the same value.
 """
 
 from __future__ import annotations
@@ -25,8 +26,8 @@ WINDOW_BYTES_MIN: Final = 32 << 10
 election timeout.
 """
 QUEUE_DELAY_S: Final = 0.08
-"""The queueing delay that flow control tolerates: its target round-trip time is this plus two round trips of
-the idle link. With a lower value, a busy peer would look like a congested link."""
+"""The queueing delay that flow control tolerates. The target round-trip time is this delay plus twice the
+round-trip time of the idle link. With a lower value, a busy peer would look like a congested link."""
 _MARKS_PER_WINDOW: Final = 4
 
 
@@ -61,7 +62,8 @@ class Window:
         """For each recent RECEIPT: when it arrived, and the bytes that it acknowledged."""
         self._confirmed_bytes = 0
         self.round_trip_us = 0
-        """The shortest round trip since the last measurement; 0 before the first RECEIPT."""
+        """The shortest round-trip time since the latest measurement began. It is 0 before the first
+        RECEIPT."""
         self._peer_round_trip_us = 0
         """The shortest round-trip time that the peer reported in its latest RECEIPT; 0 if it has reported
         none."""
@@ -82,7 +84,7 @@ class Window:
 
     @property
     def target_s(self) -> float:
-        """The round trip that the window aims at while the link is full."""
+        """The round-trip time that flow control aims for while the link is saturated."""
         shortest_us = min(self.round_trip_us, self._peer_round_trip_us or self.round_trip_us)
         return 2 * shortest_us / 1e6 + QUEUE_DELAY_S * self.timeout_scale
 
@@ -99,8 +101,8 @@ class Window:
 
     def start_measurement(self) -> bool:
         """Starts a new measurement of the round-trip time, since the route may have changed. Returns whether
-        the caller must send a MARK. Call it only while both directions are idle: a round trip through full
-        buffers would make the window fill them further."""
+        the caller must send a MARK. Call it only while both directions are idle. A time measured through full
+        buffers would be too long, and the window would then grow and fill the buffers further."""
         if self._marks:
             return False
         self._is_measuring = True

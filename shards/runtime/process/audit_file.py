@@ -1,4 +1,4 @@
-"""The audit log's file: a JSON object on each line, only ever appended to.
+"""Writes the audit log to a file. The file is append-only, and has one JSON object on each line.
 
 A node that cannot write the file continues to serve. It logs an error, counts the lines that are lost, and
 writes their number as soon as the file is writable again.
@@ -46,9 +46,9 @@ class AuditFile:
         self._is_using_renamed_file = False
         """Whether the open file was renamed, and a new one could not be created."""
         self._lost_unreported = 0
-        """Lines that were lost since the last one that was written."""
+        """The number of lines that were lost since the last successful write."""
         self._refusals: dict[_Refusal, int] = {}
-        """How often each refusal was repeated since its last line."""
+        """For each refusal, the number of times that it has recurred since it was last written to the log."""
         self._refusals_left_out = 0
         self._window_ends = 0.0
         self.written = 0
@@ -75,10 +75,10 @@ class AuditFile:
         self._write(caller, operation, target, outcome, reason)
 
     def tick(self) -> None:
-        """Writes a line for each repeated refusal, with its count, once the current window has ended. Call it
-        about once a second."""
+        """Once the current ``WINDOW_S`` period has ended, writes one line for each refusal that was repeated
+        in it, with the count. Call it about once a second."""
         now = self._now()
-        # The second condition holds if the host's clock was set back.
+        # The second comparison fails if the host's clock was set back, which ends the window.
         if now < self._window_ends <= now + WINDOW_S:
             return
         self._window_ends = now + WINDOW_S
@@ -190,8 +190,8 @@ class AuditFile:
             log.warning("the audit log is written again", lost=self.lost)
 
     def _append(self, line: bytes) -> None:
-        """Appends a line. After a partial write, the rest of the line is written before the next line. Raises
-        ``OSError`` if nothing of ``line`` can be written."""
+        """Appends a line. If a write is partial, the rest of that line is written first at the next call.
+        Raises ``OSError`` if no part of ``line`` can be written."""
         if self._unwritten_tail:
             self._unwritten_tail = self._unwritten_tail[os.write(self._descriptor, self._unwritten_tail) :]
             if self._unwritten_tail:

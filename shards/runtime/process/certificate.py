@@ -53,8 +53,8 @@ class CannotReplace(Exception):
 
 class NodeCertificateCheck:
     """Checks a node's certificate whenever its files are read. At startup it accepts even a certificate that
-    has expired, is not signed by the CA, or lacks client authentication. On a reload, such a certificate does
-    not replace a better one."""
+    has expired, is not signed by the CA, or lacks client authentication. On a reload, it rejects such a
+    certificate if the certificate in use works better."""
 
     def __init__(self) -> None:
         self._current_credentials: Credentials | None = None
@@ -86,8 +86,8 @@ def _can_be_read_again(files: Tls) -> bool:
 
 def _diagnose_certificate(credentials: Credentials) -> tuple[int, str]:
     """Tests a node's certificate in an in-memory TLS handshake, in which both ends present it. Host names are
-    not checked. Returns whether no one, only nodes, or both nodes and clients with the same CA would refuse
-    it, and the reason."""
+    not checked. Returns a severity and a reason. The severity says who, with the same CA, would refuse the
+    certificate: no one, only nodes, or both nodes and clients."""
     credentials.dialling.check_hostname = False
     to_client, to_server = ssl.MemoryBIO(), ssl.MemoryBIO()
     client = credentials.dialling.wrap_bio(to_client, to_server)
@@ -141,8 +141,8 @@ def revocation_warning(files: Tls) -> str | None:
 
 
 def missing_hosts_warning(files: Tls, hosts: Iterable[str]) -> str | None:
-    """Returns a warning if the node's certificate does not cover all ``hosts``, the addresses at which others
-    dial this node; otherwise None. Raises :class:`CertificateError`."""
+    """Returns a warning if the node's certificate does not cover all ``hosts``; otherwise None. ``hosts`` are
+    the addresses at which clients and peers dial this node. Raises :class:`CertificateError`."""
     path = _certificate_path(files)
     names = _inspect_certificate(path, Certificate.hosts)
     missing = [host for host in dict.fromkeys(hosts) if not is_host_covered(host, names)]

@@ -1,4 +1,5 @@
-"""Reports when a node's certificates expire: its own certificate, and those of all CAs in its TLS files."""
+"""Reports when the certificates in a node's TLS files expire. That covers the node's own certificate and all
+CA certificates."""
 
 from __future__ import annotations
 

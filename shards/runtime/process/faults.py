@@ -2,7 +2,7 @@
 running.
 
 Only a failed store, or an engine whose invariant is broken, stops a node. So all work for clients and peers,
-and all background work, runs in a :class:`ErrorBoundary` block. Background jobs use :func:`keep_running` for
+and all background work, runs in an :class:`ErrorBoundary` block. Background jobs use :func:`keep_running` for
 that.
 """
 
@@ -23,8 +23,8 @@ from quorate.shards.runtime.process.config import NodeFailed, StartError
 
 PAUSE_S_MIN: Final = 0.5
 PAUSE_S_MAX: Final = 60.0
-"""The pause before a failed job is restarted doubles up to this time. It is reset once the job has run this
-long without failing."""
+"""The maximum pause before a failed job is restarted. The pause doubles after each failure, up to this time.
+It is reset once the job has run this long without failing."""
 LOG_INTERVAL_S: Final = 10.0
 """Identical errors within this many seconds are logged only once."""
 _FAULTS_MAX: Final = 100
@@ -52,7 +52,8 @@ class ErrorBoundary:
         misuse: type[Exception] | None = None,
     ) -> None:
         """``description`` describes the block's work, for the log. ``end`` is called after an error, to clean
-        up. ``misuse`` is the type of errors that the remote side causes; they are logged only as warnings."""
+        up. ``misuse`` is an exception type that the remote side can cause. Errors of that type are logged
+        only as warnings."""
         self._misuse: Final = misuse
         self._description: Final = description
         self._cleanup: Final = end

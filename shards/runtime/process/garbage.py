@@ -1,4 +1,5 @@
-"""Frees the reference cycles that Python's collector leaves in a server.
+"""Runs occasional full garbage collections in a server, to free reference cycles that Python's automatic
+collector would keep for a long time.
 
 With ``GC_THRESHOLDS``, Python re-examines an object that has survived one collection only after millions of
 other allocations. Closed connections, ended watches and removed groups would pile up for hours.
@@ -17,8 +18,8 @@ GROWTH_FACTOR: Final = 1.05
 """A garbage collection is due when the number of blocks in Python's allocator has grown by this factor."""
 LARGE_BLOCKS: Final = 1_500_000
 LARGE_GROWTH_FACTOR: Final = 2.0
-"""The growth factor that triggers a garbage collection above ``LARGE_BLOCKS`` blocks, where a collection
-takes a large part of an election timeout."""
+"""The growth factor that triggers a garbage collection once there are more than ``LARGE_BLOCKS`` blocks. It
+is higher because, at that size, a collection takes a large part of an election timeout."""
 
 
 def is_collection_due(blocks: int, baseline_blocks: int) -> bool:

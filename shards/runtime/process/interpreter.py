@@ -36,8 +36,8 @@ def classify_build(settings: Mapping[str, object], schemes: Sequence[str]) -> st
     ``settings`` and the installation ``schemes``, both from ``sysconfig``."""
     if settings.get("Py_DEBUG"):
         return NOT_OPTIMIZED
-    # Debian and Ubuntu optimize the executable, but sysconfig shows the settings of libpython, which they
-    # build separately.
+    # Debian and Ubuntu optimize the Python executable. But sysconfig shows the settings of libpython, which
+    # these distributions build separately.
     if "deb_system" in schemes:
         return OPTIMIZED
     if settings.get("CONFIG_ARGS") is None:
@@ -57,8 +57,9 @@ def describe_interpreter() -> str:
 
 
 def is_preferred() -> bool:
-    """Whether ``make`` should prefer this Python to others: it is optimized, it can run a node, and it
-    has what virtual environments and the compiled wheel need. Debian packages those parts separately."""
+    """Whether ``make`` should prefer this Python to others. That requires that it is optimized and can run a
+    node. It must also have ``ensurepip``, for virtual environments, and the C headers, for the compiled
+    wheel. Debian ships those two in separate packages."""
     from importlib.util import find_spec
 
     return (

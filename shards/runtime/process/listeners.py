@@ -1,4 +1,4 @@
-"""The endpoints of a node: where it listens, and how others reach it there."""
+"""Opens a node's listening sockets, and determines the addresses at which clients and peers reach them."""
 
 from __future__ import annotations
 
@@ -100,7 +100,8 @@ def is_wildcard(host: str) -> bool:
 
 
 def reachable_address(config: NodeConfig, address: Address) -> str:
-    """The ``HOST:PORT`` at which other hosts reach an endpoint. The advertised host replaces a wildcard."""
+    """Returns the ``HOST:PORT`` at which other hosts reach an endpoint. If the endpoint listens on a wildcard
+    address, the result uses the node's advertised host instead."""
     host, port = address
     return format_host_port((config.advertise[0] if is_wildcard(host) else host, port))
 

@@ -1,13 +1,13 @@
 """Batches the calls of many clients, by pausing between the engine's rounds while CPUs are scarce.
 
-A round has a fixed cost of about three writes: the thread wakes with cold caches, and
-sends a packet to each peer, which wakes there too. One client fills a round by itself, since its calls share
+A round has a fixed cost that equals the work of about three writes. The thread wakes with cold caches, and
+sends a packet to each peer, which must wake up too. One client fills a round by itself, since its calls share
 packets. Hundreds of clients send one call each, and a node that reacts at once spends most of its time on
 rounds of two or three calls.
 
 A pause after each round makes rounds fewer and larger. But a write passes through four rounds, so pauses only
-add latency on a host with an idle CPU. They pay off when CPUs are scarce: calls wait there anyway,
-and what the node saves shortens that wait.
+add latency on a host with an idle CPU. They pay off when CPUs are scarce. Calls then wait for a CPU anyway,
+and the CPU time that the node saves shortens that wait.
 
 Only the ``GuestLoop`` of ``shards/node/loops.py`` pauses.
 """
@@ -29,8 +29,8 @@ INTERVAL_MAX_S: Final = 0.004
 QUEUED_SHARE_MIN: Final = 0.1
 """CPUs count as scarce if the thread spends at least this share of the time waiting for a CPU."""
 SCARCITY_HOLD_S: Final = 0.5
-"""CPUs still count as scarce for this long after a shortage was last measured, because the pauses often end
-the shortage but not its cause."""
+"""CPUs still count as scarce for this long after a shortage was last measured. Pausing often hides the
+shortage, although the load that caused it remains."""
 
 
 def read_cpu_wait_s() -> float:

@@ -1,5 +1,5 @@
 """Checks the data directories of a host's additional nodes (``serve --processes``). The host's first node
-knows the others by these directories."""
+finds the additional nodes by looking at these directories."""
 
 from __future__ import annotations
 
@@ -13,7 +13,8 @@ from quorate.shards.storage.store.small_file import SmallFileDamaged, read_small
 
 
 def is_member(directory: Path) -> bool:
-    """Whether the host's cluster has admitted the node with this directory, and not removed it."""
+    """Whether the node with this directory is a member of the host's cluster: it was admitted, and has not
+    been removed."""
     return _is_admitted(directory) and not describe_foreign_store(directory)
 
 
@@ -22,9 +23,9 @@ def _is_admitted(directory: Path) -> bool:
 
 
 def describe_foreign_store(directory: Path) -> str:
-    """Returns a message with a remedy if an additional node's directory belongs to a different cluster than
-    the host's first node; otherwise an empty string. This happens if the directory's disk was missing during
-    a recovery."""
+    """Checks whether an additional node's directory belongs to the same cluster as the host's first node. If
+    not, returns a message with a remedy. Otherwise returns an empty string. The clusters differ if the
+    directory's disk was missing during a recovery."""
     host_cluster = _read_cluster_id(directory.parent)
     directory_cluster = _read_cluster_id(directory) if host_cluster and _is_admitted(directory) else b""
     if not directory_cluster or directory_cluster == host_cluster:
@@ -47,8 +48,8 @@ def describe_foreign_stores(data: Path, names: Iterable[str]) -> str:
 
 
 def _read_cluster_id(directory: Path) -> bytes:
-    """The id of a directory's cluster; empty if that is unknown, as for an initial member that was never
-    recovered."""
+    """Returns the id of the cluster that a directory belongs to. Returns empty bytes if the directory does
+    not record the id, which is so for an initial member that was never recovered."""
     try:
         admission = read_small_file(directory / "admission")
         founding = read_small_file(directory / "founding")

@@ -13,8 +13,8 @@ GC_THRESHOLDS: Final = (50_000, 50, 50)
 """Thresholds that make garbage collections rare. A process that sets them must also run
 ``collect_garbage``."""
 SWITCH_INTERVAL_S: Final = 0.0005
-"""The interpreter's thread switch interval, which bounds how long the thread that syncs to disk waits for the
-GIL. The default of 5 ms would show in the tail latency of writes."""
+"""The interpreter's thread switch interval. It bounds how long the disk sync thread waits for the GIL. The
+default of 5 ms would show in the tail latency of writes."""
 _OPEN_MAX: Final = 10_240
 """macOS reports no hard limit on open files, but may refuse a soft limit above this."""
 

@@ -1,4 +1,4 @@
-"""Memory and CPU time of this process, for the status."""
+"""Measures this process's memory and CPU time, for the node's status report."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ _PAGE_BYTES: Final = resource.getpagesize()
 
 
 class ProcessUsage:
-    """Measures the memory and CPU use of this process. Create it before the Raft groups are loaded, because
-    only memory that is allocated later is attributed to them."""
+    """Measures the memory and CPU use of this process. Create this object before the Raft groups are loaded.
+    Only memory that is allocated after its creation is attributed to the groups."""
 
     __slots__ = ("_baseline_bytes", "_cpu_s", "_percent", "_since_s")
 

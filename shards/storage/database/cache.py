@@ -40,8 +40,8 @@ _CRC_BYTES: Final = 4
 
 
 class CacheDirectory:
-    """An open, locked directory for the local RocksDB cache of a process that keeps its data in
-    PostgreSQL."""
+    """An open, locked directory for a local RocksDB cache. A process uses such a cache when it keeps its data
+    in PostgreSQL."""
 
     def __init__(self, path: Path | None, settings: StoreSettings) -> None:
         """Opens and locks ``path``, or a temporary directory if it is None. Raises :class:`DirectoryRefused`
@@ -73,8 +73,8 @@ class CacheDirectory:
 
     def save_seen_record(self, record: Record) -> None:
         """Saves the identity of the newest journal record that this process has seen, for the next start.
-        Does not sync. Raises :class:`StoreFailed` if the write fails or the directory was deleted; an idle
-        standby would otherwise notice the deletion only when it takes over."""
+        Does not sync. Raises :class:`StoreFailed` if the write fails or if the cache directory was deleted.
+        Without this check, an idle standby would notice the deletion only when it takes over."""
         if not is_cache(self.path) or (self._open_store is not None and not (self.path / "rows").is_dir()):
             raise StoreFailed(f"{self.path} was deleted; if a program cleans such directories, name a --data")
         content = _SEEN_RECORD.pack(record.seq, record.writer, record.cluster)
@@ -136,8 +136,8 @@ def _check_is_cache(path: Path) -> None:
 
 
 def _create_temp_directory() -> Path:
-    """Creates a temporary cache directory. Also deletes the cache directories that this user's killed
-    processes have left behind."""
+    """Creates a temporary cache directory. Also deletes leftover cache directories from killed processes of
+    the same user."""
     try:
         for leftover in Path(tempfile.gettempdir()).glob(f"{_TEMP_PREFIX}*"):
             # Skip a directory that is in use, or that another process is deleting.

@@ -1,4 +1,4 @@
-"""One connection to the primary server of PostgreSQL, on which every statement has a timeout."""
+"""One connection to PostgreSQL's primary server. Every statement on the connection has a timeout."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ Rows = list[list[bytes]]
 
 
 class DatabaseConnection:
-    """A connection to PostgreSQL's primary that is opened on demand, and again after each error. Only one
+    """A connection to PostgreSQL's primary. It is opened on demand, and reopened after each error. Only one
     thread may use it, but any thread may call :meth:`set_final_deadline`.
 
     Statements block in libpq, so each statement takes the GIL from the engine's thread only once. Watcher
@@ -51,8 +51,9 @@ class DatabaseConnection:
     """
 
     def __init__(self, url: str, timeout_s: float) -> None:
-        """``timeout_s`` is the timeout of a statement. It doubles for a statement that has exceeded it, so
-        that a slow database is still usable. Raises :class:`BadUrl` if ``url`` is invalid."""
+        """``timeout_s`` is the timeout of a statement. If a statement exceeds its timeout, the timeout
+        doubles for later runs of that statement, so that a slow database is still usable. Raises
+        :class:`BadUrl` if ``url`` is invalid."""
         self._parameters: Final = parse_url(url)
         self.place = format_location(self._parameters)
         """The server and the database, for messages."""
@@ -101,9 +102,10 @@ class DatabaseConnection:
             self._sought_timeline = 0
 
     def run(self, sql: bytes, values: Sequence[bytes] | None = None) -> Rows:
-        """Runs ``sql`` as one transaction, and returns its rows. With ``values``, it is a single statement
-        with binary parameters and results. Without, it may have several statements, and the rows of the last
-        are returned as text. Raises :class:`JournalError` if it fails."""
+        """Runs ``sql`` as one transaction, and returns its rows. If ``values`` are given, ``sql`` must be a
+        single statement, and parameters and results are binary. Without ``values``, ``sql`` may have several
+        statements, and the rows of the last statement are returned as text. Raises :class:`JournalError` if
+        the transaction fails."""
         pgconn = (self._primary or self._connect()).connection.pgconn
         limit_s, began_s, self._warning = (
             self._timeouts_by_sql.get(sql, self._timeout_s),
@@ -174,10 +176,10 @@ class DatabaseConnection:
         return primary
 
     def _on_notice(self, notice: psycopg.errors.Diagnostic) -> None:
-        """Records PostgreSQL's warning that a commit may not be replicated. A commit whose wait for its
-        synchronous replica was cancelled reports success with only this warning. The warning has no code of
-        its own, and the server may translate it. Other warnings, such as those about wraparound, are
-        ignored."""
+        """Records PostgreSQL's warning that a commit may not be replicated. If a commit's wait for the
+        synchronous replica is cancelled, the commit reports success, and this warning is the only sign of the
+        problem. The warning has no code of its own, and the server may translate it. Other warnings, such as
+        those about wraparound, are ignored."""
         message = notice.message_primary or "a warning"
         is_about_replica = notice.source_file == "syncrep.c" or "synchronous replication" in message
         if notice.severity_nonlocalized == "WARNING" and is_about_replica:
@@ -196,15 +198,15 @@ class DatabaseConnection:
             current_primary = self._primary
             if current_primary is None or self._is_answering():
                 continue
-            with suppress(JournalError):  # There is no successor yet. The statement's own error says more.
+            with suppress(JournalError):  # No new primary yet. The statement's own error will be reported.
                 self._switch_primary(
                     current_primary, find_primary(self._parameters, current_primary, self._is_answering)
                 )
             self._closed.wait(REDIAL_INTERVAL_S - _POLL_INTERVAL_S)
 
     def _search_other_primaries(self) -> None:
-        """Runs the search that :meth:`seek` requests. It has its own thread, because an unresponsive host
-        prolongs this search, which must not delay :meth:`_watch_primary`."""
+        """Runs the search that :meth:`seek` requests. The search has its own thread, because an unresponsive
+        host can prolong it, and it must not delay :meth:`_watch_primary`."""
         while not self._closed.wait(_POLL_INTERVAL_S):
             current_primary, timeline = self._primary, self._sought_timeline
             if current_primary is None or not timeline:

@@ -1,4 +1,4 @@
-"""Builds a cache from the journal, and keeps it up to date."""
+"""Builds a local cache by replaying the journal, and keeps the cache up to date."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class CacheProvider(Protocol):
 
 class Follower:
     """Replays the journal into the local cache. It also remembers the newest record that its process has ever
-    seen, so that it notices when the database has lost records."""
+    seen, in order to notice when the database has lost records."""
 
     def __init__(
         self,
@@ -57,12 +57,13 @@ class Follower:
         self._cache_provider: Final = cache_provider
         self._growth: Final = growth or Growth()
         self.seen = seen
-        """The newest record that this process has seen, perhaps in an earlier start."""
+        """The newest record that this process has seen, possibly before it was restarted."""
         self.last: Record | None = None
         """The last record that was replayed; None if the replay must begin again."""
         self.cache: Cache | None = None
         self.is_whole = False
-        """Whether the cache has everything up to ``last``."""
+        """Whether the cache holds the complete state up to the record ``last``. It is False while the initial
+        copy of the store is still being replayed."""
         self.is_behind = True
         """Whether the journal probably has more records."""
         self.has_resigned = False
@@ -70,7 +71,8 @@ class Follower:
         self.start_seq = 0
         """The sequence number of the record with which the replay began."""
         self._partial_message: list[bytes] = []
-        """The record bodies read so far of a message that spans several records."""
+        """The bodies that have been read so far of an unfinished message. A large message spans several
+        records."""
 
     def reset(self) -> None:
         """Discards the replay's progress, so that it starts over with an empty cache."""
@@ -80,9 +82,9 @@ class Follower:
         self._partial_message = []
 
     def check_cluster(self, head: Record) -> None:
-        """Compares the cluster id in the journal's newest record, ``head``, with the one that this process
-        has seen. Restarts the replay if the journal's cluster is a recovered or restored successor. Raises
-        :class:`Incompatible` if the clusters are unrelated."""
+        """Compares the cluster id in ``head``, the journal's newest record, with the cluster id that this
+        process has seen before. Restarts the replay if the journal's cluster was recovered or restored from
+        the earlier cluster. Raises :class:`Incompatible` if the clusters are unrelated."""
         seen = self.seen
         if head.timeline == UNFINISHED or (seen is not None and seen.cluster == head.cluster):
             return
@@ -124,8 +126,9 @@ class Follower:
         return size > 0
 
     def _can_replay(self, record: Record) -> bool:
-        """Whether ``record`` directly continues the replay. It does not after a gap, or at the end of a
-        recovery, whose copy of the store replaces all earlier records."""
+        """Whether ``record`` directly continues the replay. The result is False after a gap in the sequence
+        numbers. It is also False for the last record of a recovery, because the recovery's copy of the store
+        replaces all earlier records."""
         last = self.last
         if last is None:
             return True
@@ -134,8 +137,8 @@ class Follower:
         )
 
     async def _check_gap(self, record: Record) -> None:
-        """Raises :class:`JournalError` if the gap before ``record`` means that the journal is damaged, so
-        that a new replay would stop there too. A gap before the last copy of the store is normal, because
+        """Raises :class:`JournalError` if the gap before ``record`` means that the journal is damaged.
+        Restarting the replay would not help then. A gap before the last copy of the store is normal, because
         appends delete those records."""
         missing_seq = record.seq - 1
         is_gap = self.last is not None and self.last.seq < missing_seq

@@ -1,8 +1,8 @@
-"""Stops a process whose cache disk is full, if another process can serve. Otherwise its node would refuse new
-data.
+"""Stops a process whose cache disk is full, provided that another process can serve. If the process kept
+running, its node would refuse new data.
 
-Without a standby, the active process keeps running. Its errors then name the node ``database``, but mean this
-disk.
+Without a standby, the active process keeps running. Its error messages then say that the disk of the node
+``database`` is full, but they mean the cache disk.
 """
 
 from __future__ import annotations

@@ -12,9 +12,9 @@ default, but its workers may be busy, and it takes time itself."""
 
 
 def journal_bound(store_bytes: int, recent_bytes: int = 0) -> int:
-    """Returns an upper bound on the journal's size for a store of ``store_bytes``. It holds unless a database
-    snapshot blocks vacuum. ``recent_bytes`` is the most that was written to the journal within any
-    ``VACUUM_MS``."""
+    """Returns an upper bound on the journal's size for a store of ``store_bytes``. The bound holds unless a
+    database snapshot blocks vacuum. ``recent_bytes`` is the largest number of bytes written to the journal in
+    any period of ``VACUUM_MS``."""
     return 7 * store_bytes + (200 << 20) + recent_bytes
 
 
@@ -26,8 +26,8 @@ class Growth:
         self.entered_bytes = 0
         """The size of all records that this process has replayed or written."""
         self.recent_bytes = 0
-        """The most bytes that were written to the journal within any ``VACUUM_MS``. It never decreases, since
-        the journal's files never shrink."""
+        """The largest number of bytes written to the journal in any period of ``VACUUM_MS``. It never
+        decreases, since the journal's files never shrink."""
         self.is_growing = False
         self._samples: Final[deque[tuple[int, int, int]]] = deque()
 

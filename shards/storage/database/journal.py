@@ -16,21 +16,23 @@ from quorate.shards.replica.interfaces.database_flags import RECOVER_COMMAND
 T = TypeVar("T")
 
 FORMAT: Final = 2
-"""The version of the schema and of ``steps.py``. ``journal_format()`` returns it. Changes that only a new
-feature level writes need no new version, since the level is written to the journal first."""
+"""The version number of the database schema and of the encoding in ``steps.py``. The SQL function
+``journal_format()`` returns it. A change needs no new version if it is written only at a new feature level,
+since the level is written to the journal first."""
 UNFINISHED: Final = 0
 """A special timeline value that marks the records of a ``snapshot restore`` or ``recover`` in progress. Only
-their last record has the real timeline."""
+the last record of such an operation has the real timeline."""
 DIVERGED: Final = 1 << 62
-"""A special sequence number. A process reports it as its newest seen record if the journal has replaced a
-record that the process saw with a different one."""
+"""A special sequence number that means that the journal has diverged. If a process saw a record that the
+journal later replaced with a different record, the process reports this number as its newest seen record."""
 ACCEPTS_LOSS: Final = "which accepts the loss and raises the fencing tokens"
-"""A message that contains this text describes a problem that only ``quorate recover`` can resolve."""
+"""A phrase that marks error messages. If a message contains it, only ``quorate recover`` can resolve the
+problem."""
 RECOVER_ADVICE: Final = f"run {RECOVER_COMMAND}, {ACCEPTS_LOSS}"
 
 
 class JournalError(Exception):
-    """A statement failed, or may have. The message is one line for the user."""
+    """A database statement failed, or its outcome is unknown. The message is one line for the user."""
 
 
 class Refused(JournalError):
@@ -53,15 +55,15 @@ class Record(NamedTuple):
     """The writer's id: 16 random bytes, generated at each takeover."""
     cluster: bytes
     base: int
-    """The sequence number from which a replay rebuilds the whole store; 0 until a restore has copied
-    everything."""
+    """The sequence number at which a replay must start in order to rebuild the whole store. During a restore,
+    it is 0 until everything has been copied."""
     timeline: int
     """The PostgreSQL timeline on which the writer last knew the journal to be complete. The timeline
     increases with each failover, and with each point-in-time restore."""
     body: bytes = b""
     turns: bool = False
-    """Whether a new copy of the store begins with this record. A journal of format 1 then deletes old
-    records."""
+    """Whether a new copy of the store begins with this record. In a journal of format 1, appending such a
+    record deletes old records."""
 
 
 class Report(NamedTuple):
@@ -82,8 +84,8 @@ class Report(NamedTuple):
     applied: int
     """The sequence number of the newest record in the process's cache."""
     lag_ms: int = 0
-    """The age of the first record that the process's cache lacked. The database fills in this field and
-    ``silent_ms``."""
+    """How far the process's cache lags: the age of the oldest record that the cache did not have yet. The
+    database fills in this field and ``silent_ms``."""
     silent_ms: int = 0
     """The age of the report."""
     ports: str = ""
@@ -100,7 +102,7 @@ class JournalState(NamedTuple):
     timeline: int
     """The database's current PostgreSQL timeline."""
     is_copy: bool
-    """Whether the newest record came from a dump, not from its writer."""
+    """Whether the newest record was loaded from a database dump, rather than appended by its writer."""
     size: int
     """The bytes that the journal takes in the database."""
     reports: Sequence[Report]
@@ -123,12 +125,14 @@ class Journal(Protocol):
         omitted. Records before the newest ``base`` may be missing."""
 
     async def append(self, record: Record, previous_writer: bytes, timeline: int) -> None:
-        """Commits ``record``. Fails unless the journal's newest record directly precedes it and was written
-        by ``previous_writer``, and the database is on ``timeline``."""
+        """Commits ``record``. The append fails unless three conditions hold. The journal's newest record must
+        directly precede ``record``. That newest record must have been written by ``previous_writer``. And the
+        database must be on ``timeline``."""
 
     def seek(self, timeline: int) -> None:
-        """Until the next :meth:`look`, searches in the background for another primary, on ``timeline`` or a
-        later one. If such a server answers, one statement fails, and later statements go to that server."""
+        """Starts a background search for another primary that is on ``timeline`` or a later timeline. The
+        search runs until the next :meth:`look`. If such a server answers, one statement fails, and later
+        statements go to that server."""
 
 
 def is_ahead(report: Report, head: Record) -> bool:
@@ -155,9 +159,9 @@ def describe_lost_records(state: JournalState) -> str:
 
 
 def find_takeover_obstacle(state: JournalState, is_lossless: bool) -> str:
-    """Returns the reason why the journal may lack acknowledged records, so that no process may take it over.
-    Returns an empty string if a takeover is safe. ``is_lossless`` says that the operator has declared that
-    failovers lose nothing."""
+    """Checks whether the journal may lack acknowledged records. If so, no process may take it over, and the
+    function returns the reason. Returns an empty string if a takeover is safe. ``is_lossless`` says that the
+    operator has declared that failovers lose nothing."""
     if state.head.timeline == UNFINISHED:
         return "`quorate snapshot restore` or `quorate recover` is under way; if it has ended, run it again"
     if state.is_copy:

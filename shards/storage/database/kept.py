@@ -1,8 +1,8 @@
-"""The latest records of the journal, which a process keeps in memory so that it can resend them if the
-database loses them in a failover.
+"""Keeps the latest journal records in memory, so that a process can resend them if the database loses them in
+a failover.
 
-A standby process keeps the records that it reads, too. It may take over while PostgreSQL's replica lags, as
-in a rolling restart. If that replica is then promoted, it lacks records of the previous writer.
+A standby process also keeps the records that it reads. The standby may take over while PostgreSQL's replica
+lags, as in a rolling restart. If that replica is then promoted, it lacks records of the previous writer.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ KEPT_BYTES: Final = 64 << 20
 
 class KeptRecords:
     """The latest consecutive journal records, from any writer, kept in memory for resending after a failover.
-    The oldest record is never resent: it only marks where the others begin."""
+    The oldest record is never resent. It only identifies the predecessor of the next record."""
 
     def __init__(self, limit_bytes: int) -> None:
         self._limit_bytes: Final = limit_bytes

@@ -1,4 +1,5 @@
-"""The endpoints that a process announces, mainly so that standbys can pass connections on to it."""
+"""The endpoints that a process announces in its status report. Their main purpose is to let standbys relay
+client connections to the active process."""
 
 from __future__ import annotations
 
@@ -21,7 +22,8 @@ class Ports(NamedTuple):
     format: int = FORMAT
     """The newest journal format that the process supports."""
     allows: tuple[str, ...] = ()
-    """The command-line flags by which the process admits clients without TLS, or without a certificate."""
+    """The command-line flags with which the process was started that admit clients without TLS or without a
+    certificate."""
     machines: tuple[str, ...] = ()
     """The user-defined state machines that the process has loaded, each with a version."""
     warnings: tuple[str, ...] = ()
@@ -56,5 +58,6 @@ class Ports(NamedTuple):
 
 def etcd_service(namespace: str, *, is_advertised: bool = False) -> str:
     """Returns the service name of the etcd API endpoint for ``namespace``. With ``is_advertised``, returns
-    the name for its advertised address, as behind a port mapping."""
+    the service name of the endpoint's advertised address, which differs from the listen address behind a port
+    mapping."""
     return f"{'advertised ' if is_advertised else ''}etcd {namespace}".strip()

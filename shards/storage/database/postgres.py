@@ -1,7 +1,7 @@
 """The journal in a schema of PostgreSQL. ``tables.sql`` and ``schema.sql`` define it.
 
-A schema of format 1 has functions with nearly the same arguments. Processes use those until ``migration.py``
-converts it, so older releases can run beside them.
+A schema of format 1 has functions with nearly the same arguments. Processes use those functions until
+``migration.py`` converts the schema. Until then, older releases can use the same schema.
 """
 
 from __future__ import annotations
@@ -64,7 +64,8 @@ WHERE (pronamespace = place.oid AND proname ~ '^journal_(format|begin|first|appe
     OR p.oid = 'pg_current_xact_id'::regproc) AND NOT has_function_privilege(p.oid, 'EXECUTE')
 HAVING count(*) > 0
 """
-"""A query that returns the SQL statements that would give the current role the rights that it lacks."""
+"""A query that finds the privileges that the current role lacks. It returns the SQL statements that would
+grant them."""
 _CHECK_FORMAT_1: Final = b"""
 SELECT has_schema_privilege(n.oid, 'CREATE') AND NOT EXISTS (
         SELECT FROM pg_class WHERE relnamespace = n.oid AND relname ~ '^(journal(_[0-9]+)?|processes)$'
@@ -260,7 +261,8 @@ class PostgresJournal:
             answer
         )
         head = Record(seq, bytes.fromhex(writer), bytes.fromhex(cluster), base, record_timeline)
-        size = size or 0  # A call of format 1 that has waited for the migration finds no partitions.
+        # A format 1 call that had to wait for the migration finds no partitions, and so reports no size.
+        size = size or 0
         state = JournalState(
             head,
             head_age_ms=age_ms,
@@ -276,9 +278,9 @@ class PostgresJournal:
         return state
 
     def _store_address(self, report: Report) -> None:
-        """Updates the address column of a process's report, which includes its ports; ``journal_look`` writes
-        that column only once. The update does not wait for locked rows or for replicas, because the next poll
-        repeats it if it was lost."""
+        """Updates the address column of a process's report. The column also holds the process's ports, which
+        can change, but ``journal_look`` writes it only once. The update does not wait for locked rows or for
+        replicas, because the next poll repeats a lost update."""
         address = f"convert_from(decode('{report.address.encode().hex()}', 'hex'), 'UTF8')"
         row = f"SELECT id FROM processes WHERE id = decode('{report.id.hex()}', 'hex') FOR UPDATE SKIP LOCKED"
         update = f"UPDATE processes SET address = {address} WHERE id IN ({row})"
@@ -306,14 +308,14 @@ def _standby_search_timeline(state: JournalState) -> int:
     the standby should not search for another primary."""
     if find_takeover_obstacle(state, is_lossless=False):
         return state.timeline  # The active process may have chosen another server on this timeline.
-    # If the journal is silent, this server may be a previous primary that still accepts writes, so search on
-    # later timelines.
+    # If no records have arrived lately, this server may be a previous primary that still accepts writes. So
+    # search on later timelines.
     return state.timeline + 1 if state.head_age_ms > 1000 * PRIMARY_SEARCH_AFTER_S else 0
 
 
 def publishes_all_tables(connection: DatabaseConnection) -> bool:
-    """Whether the database has a logical replication publication for all tables. Its subscribers get the rows
-    of each new table, and stop if they lack that table."""
+    """Whether the database has a logical replication publication for all tables. Subscribers to such a
+    publication get the rows of each new table, and their replication stops if they lack that table."""
     return bool(connection.run(b"SELECT 1 FROM pg_publication WHERE puballtables"))
 
 

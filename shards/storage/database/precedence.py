@@ -1,5 +1,5 @@
-"""Lets the standby that has the required user-defined state machines take over first. Another standby would
-refuse calls to them."""
+"""Gives priority in a takeover to a standby that has the required user-defined state machines. A standby that
+lacks a state machine would refuse calls to it."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ from quorate.shards.storage.database.reports import active_report, find_missing_
 from quorate.shards.storage.database.roles import REPORT_INTERVAL_MS, STANDBY, Roles
 
 FRESH_MS: Final = 3 * REPORT_INTERVAL_MS
-"""A standby whose report is older may have died together with the active process."""
+"""The maximum age of a standby's report for the standby to count as alive. A standby with an older report may
+have died together with the active process."""
 
 
 class TakeoverPriority:
@@ -25,7 +26,8 @@ class TakeoverPriority:
         when it stops."""
 
     def check(self) -> None:
-        """Decides whether this process gives way to another standby. Call it after each report."""
+        """Decides whether this process should let another standby take over first, and sets
+        ``roles.gives_way`` accordingly. Call it after each status report."""
         roles, state = self._roles, self._roles.journal_state
         if state is None:
             return
@@ -41,7 +43,8 @@ class TakeoverPriority:
         roles.gives_way = bool(own_ranks and standby_ranks) and min(standby_ranks) < own_ranks[0]
 
     def _rank(self, report: Report) -> tuple[int, int]:
-        """Ranks a standby for a takeover; lower is better. The first item counts the active process's state
-        machines that the standby lacks. The second prefers more state machines in total, because the active
-        process may be unknown, or may itself lack one."""
+        """Ranks a standby for a takeover; lower is better. The first item is the number of state machines
+        that the active process has and the standby lacks. The second item favours the standby with the most
+        state machines. It is needed because the active process may be unknown, or may itself lack a state
+        machine."""
         return len(find_missing_machines(report, self._active)), -len(Ports.decode(report.ports).machines)

@@ -4,11 +4,12 @@ libpq would try one host after the other, so an unresponsive host would cost its
 trust the server role that a connection pooler has cached. This module dials all addresses of all hosts at
 once, and asks each server.
 
-A previous primary that still accepts writes is avoided by its older timeline. That has limits:
+A previous primary may still accept writes. This module recognizes such a server by its older timeline, and
+avoids it. That method has limits:
 
-- After two failovers it may have the current timeline. A process prefers the server that it used last, but
-  only the journal tells the two apart: see ``Writer.repair``.
-- A new process knows no timeline, so it takes the latest among the servers that answer within
+- After two failovers, a previous primary may have the current timeline. A process prefers the server that it
+  used last, but only the journal tells the two servers apart: see ``Writer.repair``.
+- A new process knows no timeline, so it takes the latest timeline among the servers that answer within
   ``CONNECT_TIMEOUT_S``. A silent address therefore delays its start by that time.
 """
 
@@ -44,9 +45,9 @@ READ_ONLY_MESSAGE: Final = "the server is read-only: name the primary server, or
 _TRIES_MAX: Final = 8
 """The maximum number of concurrent attempts to connect to one address, or to resolve one name."""
 _OTHER_HOSTS_WAIT_S: Final = 0.15
-"""After a primary has answered, the other hosts have this time to show a later timeline. A process that
-knows no timeline yet gives them ``CONNECT_TIMEOUT_S``, since it could not otherwise recognize a previous
-primary."""
+"""After one primary has answered, the search waits this long for another host to answer with a later
+timeline. A process that knows no timeline yet waits ``CONNECT_TIMEOUT_S`` instead, since it has no other way
+to recognize a previous primary."""
 _POLL_S: Final = 0.05
 _SERVER_STATE_SQL: Final = b"""
 SELECT current_setting('transaction_read_only'), extract(epoch FROM pg_postmaster_start_time()),
@@ -58,8 +59,8 @@ _TRANSIENT_ERRORS: Final = re.compile(
     "too many|slots are reserved|no more connections|server_login_retry|cannot connect to server|_timeout$"
     "|server conn crashed|the database system is|terminating connection"
 )
-"""Matches connection errors that go away by themselves: those of a server that is full or restarting, and
-those of pgbouncer during that time."""
+"""Matches connection errors that go away by themselves. These come from a server that is full or restarting,
+or from pgbouncer in front of such a server."""
 _PERMANENT_ERRORS: Final = re.compile(
     "authentication failed|no password|does not exist|no such (database|user)|pg_hba.conf|permission denied"
     "|not permitted|certificate|SSL (was )?required|invalid |unrecognized |unsupported |service file"
@@ -69,8 +70,8 @@ _PERMANENT_ERRORS: Final = re.compile(
 
 Parameters = Mapping[str, str]
 _Target = tuple[int, str]
-"""A host's position in the URL, and one of its IP addresses. The address is empty for the host as the URL
-gives it."""
+"""A connection target: a host's position in the URL, and one of the host's IP addresses. An empty address
+stands for the unresolved host, as the URL gives it."""
 
 
 class Primary(NamedTuple):
@@ -164,8 +165,9 @@ class _PrimarySearch:
 
     def _rank(self, target: _Target) -> tuple[int, bool, bool, int]:
         """Ranks a primary that has answered; higher is better. The latest timeline wins, and then the server
-        that this process used last. Two replicas of one server get the same timeline when each is promoted,
-        and only the last used one has this process's records, even if it has restarted."""
+        that this process used last. The second rule is needed because two replicas of one server get the same
+        timeline if both are promoted. Only the server that this process used last has its records. That
+        server is preferred even if it has restarted."""
         primary, last = self._primaries[target], self._last_primary
         if last is None:
             return primary.timeline, False, False, -target[0]
@@ -205,8 +207,8 @@ class _PrimarySearch:
 
     def _combined_error(self) -> BaseException:
         """Builds the error for a search in which all hosts have failed. A host may be in a failover, so the
-        error is permanent only if all hosts refuse. A password error from one host is enough, because all
-        share the password."""
+        error is permanent only if all hosts refuse. The exception is a password error: it is permanent even
+        from a single host, because all hosts share the password."""
         for error in self._failures.values():
             if not isinstance(error, JournalError):
                 return error
@@ -226,8 +228,9 @@ class _PrimarySearch:
         )
 
     def _error_of_host(self, number: int) -> BaseException:
-        """Picks the error to report for a host with several addresses. A refusal comes first, and "read-only"
-        last: if one address is a replica and another is down, the primary may be failing over."""
+        """Picks the error to report for a host with several addresses. A refusal has the highest priority,
+        and a "read-only" error the lowest. If one address is a replica and another is down, a failover may be
+        in progress, so "read-only" would be misleading."""
         errors = [self._failures[number, address] for address in self._addresses[number]]
         return max(errors, key=lambda error: (isinstance(error, Refused), not isinstance(error, _ReadOnly)))
 
@@ -302,9 +305,9 @@ def _dial(address: Parameters, min_timeline: int, excluded_start: bytes) -> Prim
 
 def _connect(address: Parameters) -> psycopg.Connection[Any]:
     """Opens a connection. Raises :class:`Refused` if the failure is permanent, and otherwise
-    :class:`JournalError`. The error's text decides which: libpq gives no code for a failed connection, and
-    its ping blocks all threads while a host is unresponsive. An unrecognized error counts as transient, so
-    the process logs it and retries."""
+    :class:`JournalError`. The error's text decides whether a failure is permanent. There is no better way:
+    libpq gives no error code for a failed connection, and libpq's ping blocks all threads while a host is
+    unresponsive. An unrecognized error counts as transient, so the process logs it and retries."""
     try:
         return psycopg.connect(make_conninfo("", **address), autocommit=True)
     except psycopg.Error as error:

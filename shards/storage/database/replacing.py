@@ -1,8 +1,8 @@
 """Replaces the journal's contents with a store that was made offline, for ``snapshot restore`` and
 ``recover``.
 
-The records are marked as unfinished, except the last. So no process takes over from a part of the copy, or
-from the old contents after an interruption.
+All new records except the last are marked as unfinished. So if the replacement is interrupted, no process
+takes over, either with a partial copy or with the old contents.
 """
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
-"""Determines from the processes' reports which process is active, and which state machines another process
-lacks to succeed it."""
+"""Interprets the processes' status reports. It finds the active process, and the state machines that another
+process would need in order to take over."""
 
 from __future__ import annotations
 
@@ -20,8 +20,9 @@ def active_report(state: JournalState | None) -> Report | None:
 
 
 def find_missing_machines(report: Report, active: Report | None) -> list[str]:
-    """Returns the user-defined state machines that the ``active`` process has and the process of ``report``
-    lacks. That process could not run them after a takeover."""
+    """Returns the user-defined state machines that the ``active`` process has loaded but another process has
+    not. ``report`` is the other process's report. That process could not run these state machines after a
+    takeover."""
     ports = Ports.decode(report.ports)
     if active is None or ports.format == 1:  # Older releases do not name their machines.
         return []

@@ -1,8 +1,9 @@
-"""The store of the active process: it writes to the cache, and turns each write into a step for the journal.
+"""The store of the active process. It writes to the local cache, and also encodes each write as a *step*, a
+change that is appended to the journal.
 
-The journal would grow without end, so the store is copied into it from time to time, and the records before
-the previous copy are freed. The engine's thread copies a slice of rows between two batches. For each byte
-that it writes, it copies two bytes, so the copy cannot fall behind.
+The journal would otherwise grow without end, so the whole store is copied into the journal from time to time,
+and the records before the previous copy are freed. The engine's thread copies a slice of rows between two
+batches. For each byte that it writes, it copies two bytes, so the copy cannot fall behind.
 """
 
 from __future__ import annotations
@@ -29,8 +30,8 @@ ENDS_COPY: Final = 2
 
 
 class Cache:
-    """A process's local copy of everything that the journal holds: the store, its identity and the notes of
-    log time."""
+    """A process's local copy of everything that the journal holds: the store, the store's identity, and the
+    saved log times of the groups."""
 
     __slots__ = ("copy_bytes", "identity", "notes", "store", "written_bytes")
 
@@ -61,8 +62,8 @@ class ShippingStore:
     journal may only call :meth:`take`."""
 
     def __init__(self, cache: Cache, turn_bytes: int, slice_bytes: int = SLICE_BYTES) -> None:
-        """A new copy of the store into the journal begins when the writes since the last copy exceed both
-        that copy's size and ``turn_bytes``."""
+        """A new copy of the store is written to the journal once enough has been written since the last copy.
+        The amount must exceed both the last copy's size and ``turn_bytes``."""
         self.cache: Final = cache
         self._store: Final = cache.store
         self._copy_threshold_bytes: Final = turn_bytes
@@ -91,9 +92,9 @@ class ShippingStore:
         return messages
 
     def ship(self, step: object, extra_copy_bytes: int = 0) -> None:
-        """Queues a change that was written to the cache, for the journal. Starts a copy of the store if one
-        is due. During a copy, also copies rows in proportion to the change's size, plus ``extra_copy_bytes``
-        bytes."""
+        """Queues a change for the journal, after the change was written to the cache. Starts a copy of the
+        store if one is due. During a copy, each call also copies some rows. The amount is proportional to the
+        change's size, plus ``extra_copy_bytes`` bytes."""
         size = self._queue_step(step) + RECORD_OVERHEAD_BYTES
         cache = self.cache
         cache.written_bytes += size
@@ -110,7 +111,7 @@ class ShippingStore:
         self._queue_step(steps.Resigned())
 
     def raise_level(self, level: int) -> None:
-        """Records the cluster's feature level, before anything that needs it is written."""
+        """Records the cluster's feature level. Call it before writing anything that needs that level."""
         identity = self.cache.identity
         if level > identity.level:
             self.cache.identity = Identity(identity.store_id, level, identity.admission)
@@ -158,9 +159,10 @@ class ShippingStore:
         return len(data)
 
     def write_note(self, offset: int, data: bytes) -> None:
-        """Writes a note of the current log time to the cache, and queues it for the journal. A node writes
-        such notes several times a second, even when idle. They show standbys that its engine runs, and let a
-        copy of the store progress without other writes."""
+        """Writes ``data`` at ``offset`` in the groups' saved log times. The write goes to the cache, and is
+        queued for the journal. A node makes such writes several times a second, even when it is idle. So they
+        also serve as heartbeats for the standbys, and let a copy of the store progress while there are no
+        other writes."""
         self.cache.notes.write(offset, data)
         self.ship(steps.Note(offset, data), 0 if offset else self._slice_bytes)
 
@@ -208,7 +210,7 @@ class ShippingStore:
 
 
 class _ShippedNotes:
-    """Stores the notes of log time in the cache and the journal. Implements
+    """Stores the groups' saved log times in the cache and in the journal. Implements
     :class:`quorate.shards.storage.store.log_times.Notes`."""
 
     __slots__ = ("_store",)

@@ -1,9 +1,10 @@
 """The contents of the journal's records. This is a store format: see ``FORMAT`` in ``journal.py``.
 
 A *step* is one change of the store. The steps of one sync make a *message*: a MessagePack array, followed by
-its CRC-32C. A message is cut into the bodies of one or more records, so that even a large one shows standbys
-that its writer is alive. Each body begins with a byte that says whether the message continues. A message
-counts only once it is whole. A record with an empty body belongs to no message.
+its CRC-32C. A message is cut into the bodies of one or more records, so that standbys see new records, and
+know that the writer is alive, even while a large message is being written. Each body begins with a byte that
+says whether the message continues. A message counts only once it is whole. A record with an empty body
+belongs to no message.
 """
 
 from __future__ import annotations
@@ -29,15 +30,16 @@ BATCH: Final = 0
 
 
 class Batch(msgspec.Struct, tag=BATCH, array_like=True):
-    """A batch of the engine, as in :class:`~quorate.shards.storage.store.batch.RocksBatch`."""
+    """A step that holds one write batch of the engine, in the form of
+    :class:`~quorate.shards.storage.store.batch.RocksBatch`."""
 
     ranges: list[tuple[int, bytes, bytes]]
     rows: list[tuple[int, bytes, bytes | dict[bytes, bytes | None] | None]]
 
 
 class Note(msgspec.Struct, tag=1, array_like=True):
-    """A write to the notes that record how far log time has advanced. Without them, TTLs would restart at
-    each takeover."""
+    """A step that updates the groups' saved log times, by writing ``data`` at the offset ``at``. Without
+    these steps, TTLs would restart at each takeover."""
 
     at: int
     data: bytes
@@ -54,15 +56,15 @@ class Identity(msgspec.Struct, tag=2, array_like=True, frozen=True):
 
 
 class Copy(msgspec.Struct, tag=3, array_like=True):
-    """A slice of a copy of the store: rows as (column family, key, value), read between two batches. Only a
-    new cache needs them."""
+    """A step that holds one slice of a copy of the store. Its rows are (column family, key, value), and were
+    read between two batches. Only a process that is building a new cache needs these steps."""
 
     rows: list[tuple[int, bytes, bytes]]
 
 
 class Copied(msgspec.Struct, tag=4, array_like=True):
-    """Marks the end of a copy of the store, of ``size`` bytes. A cache that has replayed all steps since the
-    copy began is complete."""
+    """A step that marks the end of a copy of the store. ``size`` is the copy's size in bytes. A cache is
+    complete if it has replayed all steps since the copy began."""
 
     size: int
 

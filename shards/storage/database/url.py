@@ -1,7 +1,7 @@
 """Parses the database's URL, and decides which parts of it messages may show.
 
-A misspelt URL puts its password into another part. So messages show only the hosts, the ports and the name of
-the database, and only if these look like valid names.
+If a URL is mistyped, its password may be parsed as another part of the URL. So messages show only the hosts,
+the ports and the name of the database, and only if these look like valid names.
 """
 
 from __future__ import annotations
@@ -127,8 +127,8 @@ def format_location(parameters: Mapping[str, str]) -> str:
 
 def without_secrets(message: str, parameters: Mapping[str, str]) -> str:
     """Returns a connection error's text with possible passwords redacted: the user name, and each unusual
-    parameter value. The parameter ``password`` itself is not redacted: no error quotes it, and redacting
-    ordinary words that match it would reveal it."""
+    parameter value. The parameter ``password`` itself is not redacted. No error quotes the password, and
+    redacting an ordinary word that happens to match it would reveal the password."""
     safe_words = set(re.findall(r"[\w.-]+", format_location(parameters)))
     secret_words: set[str] = set()
     for name, value in parameters.items():

@@ -18,7 +18,8 @@ class Deposed(Exception):
 
 
 class Writer:
-    """Appends records to the journal for the active process, from its takeover on."""
+    """Appends records to the journal on behalf of the active process. A writer is created at each
+    takeover."""
 
     def __init__(
         self,
@@ -70,7 +71,8 @@ class Writer:
         self._queue_record(b"", self._last.base, False)
 
     def finish(self, cluster: bytes) -> None:
-        """Makes the record that was added last the end of a restore or a recovery."""
+        """Marks the most recently added record as the end of a restore or a recovery. The record gets the new
+        cluster id ``cluster`` and the real timeline."""
         self._last = self._unsent[-1] = self._last._replace(cluster=cluster, timeline=self.timeline)
 
     def _queue_record(self, body: bytes, base: int, begins_copy: bool) -> None:
@@ -95,8 +97,9 @@ class Writer:
         self._kept.add(self.acknowledged)
 
     async def repair(self, state: JournalState) -> int:
-        """Sends the records that the journal lacks, and returns how many of them were acknowledged before.
-        They keep their writer and their timeline, so no standby takes over while some are missing.
+        """Sends the records that the journal lacks. Returns how many of them the database had acknowledged
+        earlier, and so has lost. The records keep their original writer and timeline, so that no standby
+        takes over while some are still missing.
 
         Raises :class:`Deposed` and :class:`JournalError`.
         """
@@ -111,7 +114,7 @@ class Writer:
             )
         if state.timeline == self.timeline and head.seq < self.acknowledged.seq:
             # Two replicas of one server get the same timeline when each is promoted. If this writer continued
-            # on both, a standby would take over at the one that it has left.
+            # on both, a standby would take over on the server that this writer has left.
             self._journal.seek(self.timeline)
             raise JournalError(
                 f"the server lacks writes that were acknowledged on its timeline {self.timeline}, so it may "
@@ -133,8 +136,10 @@ class Writer:
         """Commits a new record, which proves that all earlier records are durable, and marks the journal as
         complete on ``timeline``. Call it after :meth:`repair`. Raises :class:`JournalError`."""
         if timeline != self.timeline:
-            # Binds the writer to this server before any record lets a standby take over here. The answer to
-            # that record may be lost, and the next connection may lead to another server on this timeline.
+            # Commit a first record that still has the old timeline. It binds this writer to this server
+            # before any record permits a standby to take over here. That order matters because the answer to
+            # the second record may be lost, and the next connection may lead to another server on this
+            # timeline.
             await self._commit_empty(timeline)
             self.timeline = timeline
         self._last = self._last._replace(timeline=timeline)

@@ -1,12 +1,13 @@
 """RocksDB's background threads, which flush and compact the tables of all databases in the process.
 
-In a process of its own, a node runs compactions with a lower priority than calls.
+If a node has a process of its own, its compactions run at a lower CPU priority than the thread that serves
+calls.
 
 A forked child process has none of these threads, but RocksDB believes that they still run there, and would
-wait for them forever. So they end before a fork, and start again in the parent; this takes about a
-millisecond. While a store is open they must keep running, and a child that is forked then cannot open a
-store. RocksDB would also join the missing threads when that child exits, and crash it: see
-:func:`_exit_early`.
+wait for them forever. So this module stops the threads before a fork, and restarts them in the parent. That
+takes about a millisecond. While a store is open, the threads must keep running, so a child that is forked at
+such a time cannot open a store. RocksDB would also join the missing threads when that child exits, and the
+child would crash. See :func:`_exit_early`.
 """
 
 from __future__ import annotations
@@ -28,13 +29,13 @@ from quorate.shards.replica.interfaces.store import StoreFailed
 _TASKS: Final = Path("/proc/self/task")
 _THREAD_NAMES: Final = "rocksdb:"
 _CAN_SEE_THREADS: Final = platform.libc_ver()[0] == "glibc" and _TASKS.exists()
-"""Whether RocksDB's threads can be found by name. If not, a child can never open a store after its parent
-did."""
+"""Whether RocksDB's threads can be found by name. If not, a forked child cannot open a store if its parent
+has ever opened one."""
 _LIBC: Final = ctypes.CDLL(None)
 NICE: Final = 10
-"""Added to the nice value of compactions in a node's own process. Compactions still get a tenth of a busy
-CPU. With 19, the only value that RocksDB itself offers, they can stand still for minutes, until RocksDB
-refuses all writes."""
+"""The amount that is added to the nice value of the compaction threads, if the node has its own process.
+Compactions then still get a tenth of a busy CPU. RocksDB itself offers only the value 19. With that value,
+compactions can stall for minutes, until RocksDB refuses all writes."""
 _STOP_TIMEOUT_S: Final = 1.0
 """How long a fork waits for RocksDB's threads to end. They take that long only if the user's program has a
 RocksDB database of its own."""
@@ -60,13 +61,14 @@ class BackgroundThreads:
     def __init__(self, environment: Callable[[], Environment]) -> None:
         self._environment: Final = environment
         self._lock: Final = threading.RLock()
-        """Held during a fork, so that no store opens between the end of the threads and the fork."""
+        """Held during a fork, so that no store can open after the threads have stopped and before the fork
+        happens."""
         self._open_stores: Final[set[Path]] = set()
         self._were_used = False
         self._nice = 0
         """Added to the process's nice value for compactions."""
         self._stopped_counts: Counter[str] = Counter()
-        """How many threads of each pool ended for the fork."""
+        """The number of threads in each pool that were stopped for the current fork."""
         self._is_fork_safe = True
         """Whether a child that is forked now can open a store."""
         self._are_threads_lost = False
@@ -158,8 +160,8 @@ def _exit_early() -> None:
     lacks, and crash it.
 
     This registers a C exit handler that ends the process with its exit code. By then Python has run its own
-    exit handlers, and flushed its files. It works only with glibc, which alone passes the exit code to a
-    handler.
+    exit handlers, and flushed its files. This works only with glibc, because other C libraries do not pass
+    the exit code to a handler.
     """
     if hasattr(_LIBC, "on_exit"):  # Exit handlers run in reverse order, so fflush runs before _exit.
         _LIBC.on_exit(_LIBC["_exit"], None)

@@ -1,4 +1,5 @@
-"""A batch: the writes of one round. They are kept as rows, since RocksDB may refuse the first attempt."""
+"""A batch: the writes of one engine round. The writes are kept as Python rows, so that they can be retried if
+RocksDB refuses the first attempt."""
 
 from __future__ import annotations
 
@@ -50,8 +51,8 @@ class Append:
 
 
 class LogCut(NamedTuple):
-    """A batch's deletion of a log's entries up to ``last``. Unless ``keep`` is true, all later entries are
-    deleted too."""
+    """Describes a deletion of log entries within a batch. The entries up to and including ``last`` are
+    deleted. If ``keep`` is false, all later entries are deleted too."""
 
     group: GroupId
     last: Index
@@ -69,8 +70,8 @@ class RocksBatch:
     def __init__(self, round_number: int) -> None:
         self.round_number: Final = round_number
         self.rows: list[tuple[int, bytes, bytes | Mapping[bytes, bytes | None] | None]] = []
-        """A row is (column family, key, value), with None as the value to delete it. There are two short
-        forms: (``STATE_RANGE``, first key, end) deletes a range of the state, without its end, and
+        """The changes to write, each as (column family, key, value). A value of None deletes the row. There
+        are two special forms. (``STATE_RANGE``, first key, exclusive end key) deletes a range of the state.
         (``STATE``, prefix, mapping) writes many rows whose keys share a prefix."""
         self.ranges: list[tuple[int, bytes, bytes]] = []
         """The key ranges to delete, as (column family, first key, exclusive end key)."""
@@ -79,8 +80,8 @@ class RocksBatch:
         self.destroyed: list[GroupId] = []
         self._prefix_key: tuple[GroupId, int] | None = None
         self._prefix = b""
-        """The cached key prefix of the group that was last written to, because a group's rows usually come in
-        a run."""
+        """The key prefix of the group that was last written to. It is cached because consecutive rows usually
+        belong to the same group."""
 
     @property
     def is_empty(self) -> bool:

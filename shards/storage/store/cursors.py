@@ -26,8 +26,8 @@ class DatabaseIterator(Protocol):
 
 
 class _ReleasedIterator:
-    """Replaces the iterator of a released cursor, and raises :class:`StoreFailed` on any use. Checking for
-    the release in a property would cost each scanned row a call into Python."""
+    """Replaces the iterator of a released cursor, and raises :class:`StoreFailed` on any use. The
+    alternative, a property that checks for the release, would add a Python call for each scanned row."""
 
     def __getattr__(self, name: str) -> NoReturn:
         raise StoreFailed("the store is closed")
@@ -45,8 +45,8 @@ class Cursor:
         self.iterator = iterator
         """RocksDB's iterator. Do not keep a reference to it, because that keeps the database open. Using it
         raises ``StoreFailed`` once the cursor is released."""
-        # RocksDB's iterator points into the options, for its upper bound, without keeping them alive. If they
-        # were freed, it would read whatever memory takes their place.
+        # Keep the options alive. RocksDB's iterator holds a raw pointer to the upper bound that they contain,
+        # and would read invalid memory if they were freed.
         self._options = options
         self.failure: Final = convert_error
         """Converts an error of RocksDB's iterator into the exception that the store raises."""

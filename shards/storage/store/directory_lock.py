@@ -74,15 +74,17 @@ def _lock(path: Path, *, again: bool = True) -> int:
         os.close(descriptor)
         raise
     holder = _find_holder(path, int(locked_by) if locked_by.isdigit() else None)
-    # No holder was found: it has just exited, or was a forked child that has closed the file. Retry once.
+    # No holder was found. Either the holder has just exited, or it was a forked child that has closed the
+    # file. Retry once.
     if holder is None and again:
         return _lock(path, again=False)
     raise AlreadyLocked(holder)
 
 
 def _find_holder(path: Path, locked_by: int | None) -> int | None:
-    """Returns the pid of the process that holds the lock on ``path``: ``locked_by``, the pid in the lock
-    file, or else any process that has the file open. Returns None if no such process is visible."""
+    """Returns the pid of the process that holds the lock on ``path``, or None if no such process is visible.
+    It first tries ``locked_by``, the pid that is written in the lock file. It then tries any other process
+    that has the file open."""
     if not _PROC_DIR.is_dir():
         return locked_by
     real_path = os.path.realpath(path)

@@ -3,7 +3,7 @@ backups.
 
 That user can put a link where root is about to write, and so reach any file of the host. So the store and the
 backups create files only by :func:`open_to_write`, and change owners only by :func:`give_to_owner`. RocksDB
-opens its files by itself, so a folder is also checked by :func:`refuse_links` when it is locked.
+opens its files by itself, so :func:`refuse_links` also checks a folder when the folder is locked.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ def refuse_links(folder: Path, is_used: Callable[[str], bool]) -> None:
     this process runs as root and the folder belongs to another user.
 
     Checks the entries for whose names ``is_used`` returns true, and everything below them. Raises ``OSError``
-    for a link to a file that this user does not own. Root's own symbolic links are accepted.
+    for a link to a file that the folder's owner does not own. Root's own symbolic links are accepted.
     """
     if not _is_root_in_foreign_dir(folder):
         return
@@ -68,8 +68,9 @@ def refuse_links(folder: Path, is_used: Callable[[str], bool]) -> None:
 
 
 def give_to_owner(folder: Path, is_used: Callable[[str], bool]) -> None:
-    """If this process runs as root, transfers ownership of the entries whose names ``is_used`` accepts to the
-    folder's owner. That user could not open them otherwise."""
+    """If this process runs as root, makes the folder's owner the owner of the folder's entries. Only entries
+    whose name ``is_used`` accepts are changed. Without this, the folder's owner could not open the files that
+    root has written."""
     if os.geteuid() != 0:
         return
     with suppress(OSError):  # The folder may have been renamed meanwhile.

@@ -1,7 +1,7 @@
 """Closes the parent's files in forked child processes, such as workers of ``multiprocessing``.
 
-A child shares every open file of its parent. If it kept them, the data directory would stay locked and the
-node's ports in use after the parent has closed them, or was killed.
+A child shares every open file of its parent. If the child kept them open, the data directory would stay
+locked, and the node's ports would stay in use, even after the parent had closed them or was killed.
 """
 
 from __future__ import annotations

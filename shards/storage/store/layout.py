@@ -75,9 +75,9 @@ class RoundRow(NamedTuple):
 
 
 def replica_key(group: GroupId) -> bytes:
-    """Returns the key of the row that has the id of a group's local replica, and says which stored copy of
-    the group's state is in use. The copies are numbered (by *epoch*), because a received snapshot is written
-    beside the current state."""
+    """Returns the key of a group's replica row. That row has the id of the local replica, and the number
+    (*epoch*) of the stored copy of the group's state that is in use. The copies are numbered because a
+    received snapshot is written beside the current state."""
     return _GROUP_KEY.pack(b"R", group)
 
 
@@ -92,19 +92,20 @@ def applied_key(group: GroupId) -> bytes:
 
 
 def base_key(group: GroupId) -> bytes:
-    """Key of the row with the index and term of the last entry that was deleted from the start of a group's
-    log by compaction."""
+    """Returns the key of the row that stores a group's log compaction point. That is the index and term of
+    the last entry that compaction has deleted from the start of the log."""
     return _GROUP_KEY.pack(b"B", group)
 
 
 def staged_key(group: GroupId) -> bytes:
-    """Key of the row with the last epoch (the number of a copy of the group's state) that was reserved for an
-    incoming snapshot."""
+    """Returns the key of the row that stores the last epoch reserved for an incoming snapshot. An epoch is
+    the number of a stored copy of the group's state."""
     return _GROUP_KEY.pack(b"E", group)
 
 
 def tombstone_key(group: GroupId) -> bytes:
-    """Key of a group's tombstone: the row with the id of its last replica that was destroyed here."""
+    """Returns the key of a group's tombstone row. That row has the id of the group's last replica that was
+    destroyed on this node."""
     return _GROUP_KEY.pack(b"D", group)
 
 
@@ -163,8 +164,8 @@ def decode_round(row: bytes) -> RoundRow:
 
 
 def encode_replica(group: GroupId, replica: ReplicaId, epoch: int) -> bytes:
-    """Encodes the row that has the id of a group's local replica, and ``epoch``, the number of the stored
-    copy of the group's state that is in use. A received snapshot is written as a new copy."""
+    """Encodes a group's replica row. The row has the id of the local replica, and ``epoch``, the number of
+    the stored copy of the group's state that is in use. A received snapshot is written as a new copy."""
     return add_checksum(replica_key(group), _REPLICA.pack(replica, epoch))
 
 
@@ -227,8 +228,8 @@ def decode_base(group: GroupId, row: bytes) -> tuple[Index, Term]:
 
 
 def encode_staged(group: GroupId, epoch: int) -> bytes:
-    """Encodes the row with the last epoch (the number of a copy of the group's state) that was reserved for
-    an incoming snapshot."""
+    """Encodes the row that stores the last epoch reserved for an incoming snapshot. An epoch is the number of
+    a stored copy of the group's state."""
     return add_checksum(staged_key(group), _EPOCH.pack(epoch))
 
 

@@ -2,13 +2,13 @@
 
 A quiesced group logs nothing, so its log has only the time of its last entry. Without more information, TTLs
 would restart whenever all nodes restart. So a node saves a *note* with the log time of each group that has
-quiesced or was written. Several times a second it also saves its total running time over all its starts.
-After a start, a group's log time is the noted time plus the node's running time since that note. It lags by
-the time for which the node was down, and never runs ahead.
+quiesced or has been written to. Several times a second, the node also saves its total running time, summed
+across restarts. After a start, a group's log time is the noted time plus the node's running time since that
+note. It lags by the time for which the node was down, and never runs ahead.
 
-A note is valid as long as the group's last entry that carries a time is the same, since later deadlines would
-be in later entries. Notes are never synced. They outlive the process, however it ends. After a power failure
-they may be older or missing, which makes log time run late.
+A note names the group's last log entry that carries a time. The note is valid only while that entry is still
+the last such entry, since a later entry may set new deadlines. Notes are never synced. They outlive the
+process, however it ends. After a power failure they may be older or missing, which makes log time run late.
 """
 
 from __future__ import annotations
@@ -23,16 +23,16 @@ from quorate.shards.replica.messages.checksum import crc32c
 SAVE_INTERVAL_MS: Final = 250
 """The interval at which the node's total running time is saved."""
 SLACK_MS: Final = 250
-"""A group's log time is saved again only if the value derived from the last save lags by at least this
-much."""
+"""A group's log time is saved again only if the estimate from the last save lags behind the real log time by
+at least this much."""
 _CRC: Final = struct.Struct(">I")
 _NOTE: Final = struct.Struct(">QQQQ")
 NOTE_BYTES: Final = _CRC.size + _NOTE.size
 
 
 class Notes(Protocol):
-    """A small byte store with random access that survives the end of the process. It holds the saved log
-    times."""
+    """The interface of the small file in which a node saves its groups' log times. It offers random access to
+    bytes, and its contents survive the end of the process."""
 
     def read(self, offset: int, size: int) -> bytes:
         """Reads ``size`` bytes at ``offset``, or fewer if the data ends before that."""
@@ -63,12 +63,12 @@ class MemoryNotes:
 
 class _Note(NamedTuple):
     term: int
-    """The term of the group's last entry that carries a log time; ``at`` is that entry's index. Both are 0 in
-    the note that holds only the node's running time."""
+    """The term of the group's last log entry that carries a log time. The field ``at`` is that entry's index.
+    Both are 0 in the special record that holds only the node's running time."""
     at: int
     log_time_ms: int
     ran_ms: int
-    """The node's total running time when the note was written."""
+    """The node's total running time when this record was written."""
 
 
 class LogTimes:
@@ -79,19 +79,20 @@ class LogTimes:
 
     def __init__(self, notes: Notes, store_id: bytes) -> None:
         """``notes`` is the file or memory in which the log times are saved. ``store_id`` is included in each
-        saved time's checksum, so that times which an earlier store left in the same file are ignored."""
+        saved time's checksum, so that leftover times from an earlier store in the same file are ignored."""
         self._notes: Final = notes
         self._store_id: Final = store_id
         self._cached_notes: dict[GroupId, _Note | None] = {}
         uptime_note = self._read(0)
         self._ran_ms = 0 if uptime_note is None else uptime_note.ran_ms
-        """The node's total running time over all its starts, as of ``_since_ms``."""
+        """The node's total running time, summed across restarts, as of ``_since_ms``."""
         self._since_ms: int | None = None
         self._saved_ms = 0
 
     def tick(self, now_ms: int) -> None:
-        """Saves how long the node has run in total over all its starts, at most every ``SAVE_INTERVAL_MS``.
-        After a restart, this tells how far the log time of idle groups had advanced. Call it often."""
+        """Saves the node's total running time, summed across restarts. It writes at most once every
+        ``SAVE_INTERVAL_MS``. After a restart, the saved value shows how far the log time of idle groups had
+        advanced. Call it often."""
         if self._since_ms is None or now_ms >= self._saved_ms + SAVE_INTERVAL_MS:
             self._saved_ms = now_ms
             self._write(0, _Note(0, 0, 0, self._total_uptime_ms(now_ms)))

@@ -9,10 +9,10 @@ from quorate.shards.storage.store.small_file import NEW_SUFFIX
 from quorate.shards.storage.store.space import BALLAST_FILE as RESERVE
 
 SET_ASIDE_PREFIX: Final = "set-aside"
-"""The prefix of the names of subdirectories that hold stores which were set aside."""
+"""The name prefix of the subdirectories into which a recovery moves stores that it cannot use."""
 STORE_FILES: Final = ("store", "rocks", "founding", "admission", "removed", "recovering", "times", "damaged")
-"""The files of a store, in the order in which they are set aside. The file ``store`` moves first, so that a
-half-moved directory is never taken for a complete store."""
+"""The files of a store, in the order in which a recovery moves them into a ``set-aside`` subdirectory. The
+file ``store`` moves first, so that a half-moved directory is never mistaken for a complete store."""
 _OWN_FILES: Final = (*STORE_FILES, "unfinished", "view", "lock", RESERVE)
 
 
@@ -30,6 +30,7 @@ def is_written_by_quorate(name: str) -> bool:
 
 def may_write_under(name: str) -> bool:
     """Whether Quorate may write to the file or subdirectory ``name`` of a data directory, or to anything
-    below it. Besides the names that :func:`is_written_by_quorate` accepts, these are the directories of the
-    additional nodes of ``serve --processes``, and the local cache of a process that runs on PostgreSQL."""
+    below it. That is true of the names that :func:`is_written_by_quorate` accepts. It is also true of the
+    directories of additional nodes (``serve --processes``), and of the local cache of a process that runs on
+    PostgreSQL."""
     return is_written_by_quorate(name) or name == "rows" or (name.startswith("+") and name[1:].isdigit())

@@ -2,10 +2,10 @@
 
 RocksDB limits writes to some number of bytes a second when compactions are behind. It refuses a write that
 comes too early, and each refusal discards the credit that has built up. A large batch that is tried again
-every few milliseconds would never succeed. So this module keeps the same account as RocksDB, and a write is
-tried only when it will be accepted.
+every few milliseconds would never succeed. So this module mirrors RocksDB's credit calculation, and a write
+is tried only when it will be accepted.
 
-RocksDB charges each write the size of the previous one, even if that was refused.
+RocksDB charges each write the size of the previous write, even if the previous write was refused.
 """
 
 from __future__ import annotations

@@ -21,7 +21,8 @@ from quorate.shards.storage.store.small_file import sync_directory
 from quorate.shards.storage.store.wal import check_wal, wal_files
 
 TORN_SUFFIX: Final = ".torn"
-"""Suffix for log files that follow a torn one. The database does not read them."""
+"""The suffix that is added to write-ahead log files that come after a file with a torn write. RocksDB ignores
+files with this suffix."""
 _ROCKSDICT_CONFIG: Final = "rocksdict-config.json"
 
 
@@ -55,8 +56,8 @@ def prepare_for_open(directory: StoreDirectory) -> bool:
 
 @contextmanager
 def view_without_log(directory: StoreDirectory) -> Iterator[Path]:
-    """A temporary directory with links to all files of the database except its write-ahead log. RocksDB can
-    open its table (SST) files there without replaying a log that has not been checked yet. Raises
+    """Yields a temporary directory with links to all files of the database except its write-ahead log.
+    RocksDB can open its table (SST) files there without replaying a log that has not been checked yet. Raises
     ``OSError``."""
     with _temporary_view(directory) as view:
         for path in directory.database.iterdir():
@@ -103,8 +104,8 @@ def describe_missing_wal(directory: StoreDirectory, oldest: int) -> str:
 
 def repair_wal(directory: StoreDirectory, oldest: int) -> int:
     """Checks the write-ahead log files from number ``oldest`` on, and truncates the incomplete writes that a
-    crash has left at the end. Returns the number of the last write batch that is known to have been synced,
-    which the opened database must contain. Blocks.
+    crash has left at the end. Returns the number of the last write batch that is known to have been synced.
+    The database must contain that batch once it is open. Blocks.
 
     Marks the directory as damaged and raises :class:`StoreDamaged` if a synced batch is missing. Raises
     :class:`StoreFailed` if the disk fails, or the whole log is gone.

@@ -114,7 +114,8 @@ class StoreSettings:
     cache_bytes: int = 16 * _MIB
     """The size of RocksDB's block cache, which also holds indexes and filters."""
     write_buffer_bytes: int = 16 * _MIB
-    """Size of a write buffer. The log and the state have up to three each while the disk is behind."""
+    """The size of one RocksDB write buffer (memtable). The log and the state can each have up to three
+    buffers while flushes to the disk lag."""
     wal_bytes_max: int = 64 * _MIB
     """Total size of the write-ahead log. Above it, RocksDB writes the oldest buffers to tables. A smaller log
     opens faster."""
@@ -124,10 +125,12 @@ class StoreSettings:
     """Whether this is the process's only RocksDB database. If so, the compaction threads, which all databases
     share, get a lower priority."""
     is_cache: bool = False
-    """Whether the database is never opened again, and so needs no write-ahead log."""
+    """Whether the database is only a cache. A cache is never reopened after it is closed, so it needs no
+    write-ahead log."""
     is_offline: bool = False
-    """Whether an offline command uses the store, rather than a running node. A full disk then raises
-    :class:`StoreFull`. A node waits for space instead, and reports that; a command would hang."""
+    """Whether an offline command uses the store, rather than a running node. If so, a full disk raises
+    :class:`StoreFull`, because the command would otherwise hang. A running node instead reports the full disk
+    and waits for space."""
     reclaims: bool = True
     """Whether a background thread compacts the key ranges in which many rows were deleted."""
 
@@ -163,7 +166,7 @@ class RocksStore:
         self._reclaimer: Final = Reclaimer(self._compactor, space, self._scans)
         self._last_round = 0
         self._synced_round = 0
-        """The last batch known to be durable. Invariant: ``_synced <= _last_round``."""
+        """The last batch known to be durable. Invariant: ``_synced_round <= _last_round``."""
         self._is_closed = False
         self._write_options: Final = WriteOptions()
         self._write_options.sync = False
@@ -284,9 +287,9 @@ class RocksStore:
         return RocksBatch(round_number)
 
     def write(self, batch: Batch) -> bool:
-        """Writes a batch without syncing it; takes about 30 µs for the entries of 16 groups. Returns False if
-        RocksDB refuses the write because its flushes or compactions are behind, or if the disk is full. The
-        caller then tries the same batch again, before any other.
+        """Writes a batch without syncing it. That takes about 30 µs for the entries of 16 groups. Returns
+        False if RocksDB refuses the write because its flushes or compactions are behind, or if the disk is
+        full. The caller then tries the same batch again, before any other.
 
         Raises :class:`StoreFailed`, :class:`StoreDamaged`. If a command such as ``quorate recover`` uses the
         store, rather than a running node, a full disk raises :class:`StoreFull`.
@@ -350,12 +353,12 @@ class RocksStore:
         return True
 
     def _is_retry_pointless(self) -> bool:
-        """Whether to stop waiting for RocksDB to accept a throttled write. That is so if a background flush
-        or compaction has failed while a command such as ``quorate recover`` uses the store. Unlike a running
-        node, a command must fail rather than wait.
+        """Whether to stop waiting for RocksDB to accept a throttled write. That is so if an offline command,
+        such as ``quorate recover``, uses the store and a background flush or compaction has failed. Unlike a
+        running node, a command must fail rather than wait.
 
-        RocksDB reports the background error on the next write, unless the error is that a compaction lacked
-        space. In that case it only keeps refusing writes.
+        RocksDB normally reports a background error on the next write. But if a compaction ran out of space,
+        RocksDB reports nothing and only keeps refusing writes.
         """
         return self._is_offline and _int_property(self._database, "background-errors") > 0
 
@@ -366,8 +369,8 @@ class RocksStore:
         )
 
     def write_limit(self) -> int | None:
-        """The bytes a second that RocksDB accepts while compactions are behind; 0 if it accepts no writes,
-        None if there is no limit."""
+        """Returns RocksDB's current write rate limit, in bytes per second. RocksDB sets a limit while
+        compactions are behind. Returns 0 if RocksDB accepts no writes, and None if there is no limit."""
         if _int_property(self._database, "is-write-stopped"):
             return 0
         return _int_property(self._database, "actual-delayed-write-rate") or None
@@ -396,10 +399,10 @@ class RocksStore:
                 raise InvariantViolation(f"the log of group {group} is cut at {index}, beyond its ends")
 
     def sync(self) -> None:
-        """Makes every written batch durable. Blocks, and lets other threads run. On a full disk a running
-        node waits here for space, whereas a command that works on a stopped node's store gets
-        :class:`StoreFull`. Raises :class:`StoreFailed`; then all writes since the last sync may be lost, even
-        if a later sync succeeds."""
+        """Makes every written batch durable. Blocks, and lets other threads run. If the disk is full, a
+        running node waits here for space, but an offline command gets :class:`StoreFull`. Raises
+        :class:`StoreFailed` if the sync fails. All writes since the last sync may then be lost, even if a
+        later sync succeeds."""
         if not self._is_offline and not self.space.wait_for_room():
             raise StoreFailed("the node stops while its disk is full")
         try:
@@ -426,8 +429,8 @@ class RocksStore:
         return load_tombstones(self._meta_reader)
 
     def log(self, group: GroupId) -> GroupLog:
-        """A group's log, the same object until its replica is destroyed. It is empty if the group is not
-        stored."""
+        """Returns a group's log. It returns the same object each time, until the group's replica is
+        destroyed. The log is empty if the group is not stored."""
         log = self._logs.get(group)
         if log is None:
             ends = LogEnds(Index(0), Term(0), Index(0), Term(0))
@@ -449,11 +452,12 @@ class RocksStore:
         ``epoch`` selects one of the numbered copies of the group's state. A received snapshot is stored as a
         new copy.
         """
-        # This uses a cursor, since scans of rocksdict's snapshots show later writes.
+        # Use a cursor instead of a rocksdict snapshot, because scans of a snapshot wrongly show later writes.
         return GroupSnapshot(self._state_reader.cursor(state_end(group, epoch)), group, epoch)
 
     def stored_bytes_max(self, group: GroupId, epoch: int) -> int:
-        """The size of all tables and write buffers that may have rows of a group."""
+        """Returns an upper bound on the space that a group's rows take. It is the total size of all table
+        files and write buffers that may contain rows of the group."""
         span = Span(state_prefix(group, epoch), state_end(group, epoch), 0.0)
         tables = tables_in(span, self._compactor.tables(STATE))
         return sum([table.size for table in tables]) + _int_property(
@@ -580,7 +584,7 @@ class _Compactor:
                 self._flush(other_family)
         tables_before = set(tables_in(span, self.tables(family)))
         options = CompactOptions()
-        # Otherwise a table may just move to the last level, with its tombstones.
+        # Force a rewrite. Otherwise RocksDB may just move a table to the last level, and keep its tombstones.
         options.set_bottommost_level_compaction(BottommostLevelCompaction.force_optimized())
         # This call does not report errors.
         self._families[family].compact_range(span.begin, span.end, options)
@@ -596,7 +600,7 @@ class _Compactor:
             return False
         try:
             column_family.flush(True)
-        except Exception:  # RocksDB keeps the error, and the next write or the closing reports it.
+        except Exception:  # RocksDB keeps the error. The next write, or close(), reports it.
             return False
         return True
 
@@ -683,8 +687,9 @@ def _open_database(
     options.set_max_log_file_size(_MIB)
     options.set_recycle_log_file_num(0)
     options.set_bytes_per_sync(_MIB)  # Otherwise a sync of the log may wait for a whole new table.
-    # A cursor keeps the tables that compactions have replaced. Otherwise the engine would delete them all
-    # when it drops the cursor, which after a snapshot or a move can take a second.
+    # Delete obsolete table files in the background. An open cursor keeps alive the tables that compactions
+    # have replaced. Without this option, the engine's thread would delete them all when it drops the cursor.
+    # After a snapshot or a move, that can take a second.
     options.set_avoid_unnecessary_blocking_io(True)
     buffers = {"log": settings.write_buffer_bytes, "meta": _MIB, "state": settings.write_buffer_bytes}
     families = {name: Options(raw_mode=True) for name in FAMILIES}
@@ -696,8 +701,9 @@ def _open_database(
 def _create_block_cache(size: int) -> Cache:
     """Returns a cache with a single shard.
 
-    RocksDB splits a new cache into shards of as little as 512 KiB. A block with a larger value fits into
-    none, so each seek near that value would read it again. A cache that begins small keeps its one shard.
+    RocksDB splits a new cache into shards of as little as 512 KiB. A block with a larger value fits into no
+    shard, so each seek near that value would read the block again. A cache that is created small has one
+    shard, and keeps that single shard when it is enlarged.
     """
     cache = Cache(1)
     cache.set_capacity(size)
@@ -705,9 +711,9 @@ def _create_block_cache(size: int) -> Cache:
 
 
 def _scale_to_reserve(size: int, settings: StoreSettings, reserve: int) -> int:
-    """Shrinks a buffer or file size in proportion to a small disk's reserve, the space that the node keeps
-    free. The flushes and compactions that are pending when the node stops accepting data must fit into the
-    reserve, or RocksDB stops all writes."""
+    """Scales a buffer or file size down for a small disk. The result is proportional to ``reserve``, the
+    space that the node keeps free. When the node stops accepting data, the pending flushes and compactions
+    must fit into that reserve, or RocksDB stops all writes."""
     if settings.is_offline:
         return size  # An offline command keeps no disk reserve, and simply fails on a full disk.
     return max(min(size, _MIB), size * reserve // RESERVE_BYTES_MAX)
@@ -745,9 +751,9 @@ def _configure_family(
     options.set_max_write_buffer_number(3)
     table_bytes = _scale_to_reserve(TABLE_BYTES, settings, reserve)
     options.set_target_file_size_base(table_bytes)
-    # Most rows are overwritten or deleted within seconds. Late compactions have less to rewrite. But each
-    # must fit into the disk's reserve. After a compaction has run out of space, RocksDB refuses all
-    # compactions of that size, even if they would only drop removed rows.
+    # Most rows are overwritten or deleted within seconds. So compacting late leaves less to rewrite. But each
+    # compaction must fit into the disk's reserve. After a compaction has run out of space, RocksDB refuses
+    # all compactions of that size, even if they would only drop removed rows.
     options.set_level_zero_file_num_compaction_trigger(max(2, reserve // 2 // table_bytes))
     options.set_max_bytes_for_level_base(max(table_bytes, reserve // 4))
     options.set_max_compaction_bytes(max(2 * table_bytes, reserve // 2))
@@ -788,7 +794,7 @@ class StoredTables:
     def __init__(self, database: Rdict) -> None:
         self._database: Final = database
         self.oldest_log: Final = _int_property(database, _OLDEST_LOG)
-        """Number of the oldest write-ahead log file that is not in tables yet."""
+        """The number of the oldest write-ahead log file whose writes are not all in table files yet."""
 
     def rows(self, family: int) -> Iterator[tuple[bytes, bytes]]:
         """All rows of a column family, with their keys. RocksDB verifies the checksum of each block. Raises
@@ -807,8 +813,8 @@ class StoredTables:
 
 @contextmanager
 def open_stored_tables(directory: StoreDirectory) -> Iterator[StoredTables]:
-    """Opens the RocksDB table (SST) files of a stopped node for reading. If damage is found, the directory is
-    not marked as damaged. Raises :class:`StoreDamaged` and :class:`StoreFailed`."""
+    """Opens the RocksDB table (SST) files of a stopped node for reading. This never marks the directory as
+    damaged, even if it finds damage. Raises :class:`StoreDamaged` and :class:`StoreFailed`."""
     with view_without_log(directory) as view:
         try:
             database = _open_read_only(view)

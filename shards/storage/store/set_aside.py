@@ -1,5 +1,5 @@
-"""Sets aside stores that no node can use but that may hold the last copy of a group, and deletes other
-unusable stores.
+"""Disposes of stores that no node can use. A store that may hold the last copy of a group is moved aside.
+Other unusable stores are deleted.
 
 A store that is set aside stays in the data directory, because that directory is often a separate file system.
 Only an operator deletes such a store.
@@ -27,8 +27,8 @@ def delete_store(data: Path, *, for_new_node: bool) -> Path | None:
     or None if there are none. Raises ``OSError``.
     """
     operator_files = []
-    # The file `removed` is deleted last. It keeps the rest from being used, and lets the next start finish
-    # the deletion.
+    # The file `removed` is deleted last. While it exists, no node uses the remaining files, and the next
+    # start can finish an interrupted deletion.
     for path in sorted(data.iterdir()):
         if path.name.startswith("+") and path.name[1:].isdigit() and path.is_dir():
             if delete_store(path, for_new_node=for_new_node) is None:
@@ -63,8 +63,9 @@ def list_set_aside_stores(data: Path) -> list[Path]:
 
 
 def set_main_store_aside(data: Path) -> None:
-    """Moves the store in ``data``, which ``quorate recover`` cannot use, into a subdirectory instead of
-    deleting it. Marks the recovery as unfinished, so that no node starts in the emptied directory.
+    """Moves the store in ``data`` into a subdirectory instead of deleting it. Call it for a store that
+    ``quorate recover`` cannot use. Also marks the recovery as unfinished, so that no node starts in the
+    emptied directory.
 
     Other files stay, and so do the stores of the additional nodes of ``serve --processes``. After an
     interruption, a second call moves the rest. Raises ``OSError`` and ``DirectoryRefused``.
@@ -86,11 +87,11 @@ def set_main_store_aside(data: Path) -> None:
 
 
 def set_extra_store_aside(path: Path) -> bool:
-    """Takes the store of an additional node of ``serve --processes`` out of use without deleting it. Renames
-    its directory ``path``, or the link to it, and returns True.
+    """Takes an additional node's store out of use without deleting it. Additional nodes are those that
+    ``serve --processes`` runs. Renames the node's directory ``path``, or the link to it, and returns True.
 
-    A mount point cannot be renamed. Its node is marked as removed instead, so that ``serve`` leaves it alone,
-    and the result is False. Raises ``OSError`` and ``DirectoryRefused``.
+    A mount point cannot be renamed. In that case, the node is marked as removed instead, so that ``serve``
+    leaves it alone, and the result is False. Raises ``OSError`` and ``DirectoryRefused``.
     """
     lock = lock_directory(path)
     try:

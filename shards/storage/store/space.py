@@ -1,9 +1,9 @@
-"""Watches the free space of the disk, so that the store never finds it full.
+"""Watches the disk's free space, so that no write of the store fails because the disk is full.
 
 RocksDB cannot continue after a write to its log has failed. So the store checks the free space before each
-write, and waits while there is no room. A ballast file reserves some space: another program may fill the disk
-at once, and the node then deletes the file, to have room for the little that it must write while it takes no
-new data.
+write, and waits while there is no room. A ballast file reserves some space, in case another program suddenly
+fills the disk. The node then deletes that file. This frees room for the few writes that the node must still
+make while it refuses new data.
 """
 
 from __future__ import annotations
@@ -21,10 +21,12 @@ from quorate.shards.storage.store.foreign_folders import open_to_write
 
 _MIB: Final = 1 << 20
 RESERVE_BYTES_MAX: Final = 256 * _MIB
-"""With less free space than this, or than a quarter of a small disk, the node takes no new data."""
+"""The upper limit on the reserve, the free space below which the node accepts no new data. On a small disk,
+the reserve is a quarter of the disk instead."""
 _RESERVE_DIVISOR: Final = 4
 _BALLAST_DIVISOR: Final = 4
-"""The ballast file, which the node deletes when the disk is full, has ``reserve // _KEPT_DIVISOR`` bytes."""
+"""The ballast file, which the node deletes when the disk is full, has ``reserve // _BALLAST_DIVISOR``
+bytes."""
 _SEVERE_DIVISOR: Final = 6
 """With less than ``reserve // _SEVERE_DIVISOR`` bytes free, followers accept no entries."""
 _ROOM_DIVISOR: Final = 8
@@ -90,7 +92,7 @@ class DiskSpace:
         self._now: Final = now
         self._checked_s = 0.0
         self._bytes_left = 0
-        """The free bytes at the last check, less the writes since."""
+        """The free bytes at the last check, minus the bytes written since then."""
         self._full_since_s: float | None = None
         """The time since which the disk has been full; None while it has room."""
         self.table_bytes = 0
@@ -146,9 +148,9 @@ class DiskSpace:
 
     @property
     def is_low(self) -> bool:
-        """Whether the free space at the last check was below 1.25 times the reserve, the space that the node
-        keeps free. A node that refuses data for lack of space accepts data again only from that amount on, so
-        that it does not flap between both states."""
+        """Whether the free space at the last check was below 1.25 times the reserve. The reserve is the space
+        that the node keeps free. A node that refuses data for lack of space accepts data again only when this
+        is False. The margin keeps the node from flapping between the two states."""
         return self.free < self.reserve + self.reserve // 4
 
     def _measure_free(self) -> int:
@@ -160,15 +162,16 @@ class DiskSpace:
 
     @property
     def spare(self) -> int:
-        """The free bytes, as of the last check, that data may use. This excludes the reserve, and the space
-        for a ballast file that has yet to be created."""
+        """The free bytes that are available for new data, as of the last check. This excludes the reserve,
+        and the space for a ballast file that has yet to be created."""
         needs_ballast = self.keeps and not self._ballast_file.exists()
         return self.free - self.reserve - (self.reserve // _BALLAST_DIVISOR if needs_ballast else 0)
 
     @property
     def should_create_ballast(self) -> bool:
-        """Whether to create the ballast file now, a placeholder that is deleted to free space when the disk
-        is full. True if that file is enabled, does not exist yet, and the disk has enough space for it."""
+        """Whether to create the ballast file now. The ballast file is a placeholder that is deleted to free
+        space when the disk is full. True if the file is enabled, does not exist yet, and fits on the disk
+        with room to spare."""
         if not hasattr(os, "posix_fallocate"):
             return False
         return self.keeps and self.free >= 2 * self.reserve and not self._ballast_file.exists()

@@ -1,7 +1,8 @@
-"""Writes the engine's batches to the store, one per round and in order, and tracks what waits for each sync.
+"""Writes the engine's batches to the store, one per round and in order. Also tracks the work that waits for
+each disk sync.
 
-A batch that the store refuses for now is repeated before any later one. Meanwhile the engine applies nothing
-and answers no reads, since both would miss the batch's rows.
+If the store temporarily refuses a batch, that batch is retried before any later batch. Meanwhile the engine
+applies nothing and answers no reads, since both would miss the batch's rows.
 """
 
 from __future__ import annotations
@@ -31,13 +32,14 @@ class StoreWriter:
         self._store = store
         self._next_round = store.last_round + 1
         self._written = store.last_round
-        """The last batch that the store has accepted. Invariants: ``_synced <= _written < _next`` and
+        """The last batch that the store has accepted. Invariants: ``_synced <= _written < _next_round`` and
         ``_requested <= _written``."""
         # Start at -1, because batches that an earlier process wrote may not be durable yet.
         self._requested = -1
         self._synced = -1
         self._refused_batches: deque[tuple[int, Batch]] = deque()
-        """The batches that wait to be written, in order: exactly those with ``_written < number < _next``."""
+        """The batches that wait to be written, in order. They are exactly the batches with ``_written <
+        number < _next_round``."""
         self._waits: deque[tuple[int, list[SyncWait]]] = deque()
         self.syncs = 0
         """How many syncs of the store have finished since this writer was created."""
@@ -59,7 +61,8 @@ class StoreWriter:
 
     @property
     def awaited_round(self) -> int:
-        """The number of the last batch that waits for a sync or, if none waits, of the last synced batch."""
+        """The number of the last batch that waits for a sync. If no batch waits, it is the number of the last
+        synced batch."""
         return self._waits[-1][0] if self._waits else self._synced
 
     @property
@@ -79,7 +82,8 @@ class StoreWriter:
 
     def write(self, batch: Batch, waits: list[SyncWait]) -> bool:
         """Writes the batch, or queues it after batches that the store has refused. ``waits`` is the work that
-        groups may do only when the batch is durable; :meth:`pop_ready_work` returns it then.
+        groups must postpone until the batch is durable. :meth:`pop_ready_work` returns that work once the
+        batch is synced.
 
         Returns whether the batch is in the store. Raises ``StoreFailed``.
         """
@@ -144,8 +148,8 @@ class StoreWriter:
             self._store.on_synced(number)
 
     def release_reads(self, number: int) -> None:
-        """Lets :meth:`pop_ready_work` return the linearizable reads that wait for the sync of the write
-        batches up to ``number``, before that sync ends.
+        """Releases linearizable reads early, without waiting for their sync to finish. It affects the reads
+        that wait for the batches up to ``number``. :meth:`pop_ready_work` returns them next.
 
         On PostgreSQL, a read waits for a sync only as proof that no other process has taken over the
         database. Call this once the store has confirmed that in another way.
@@ -169,7 +173,7 @@ class StoreWriter:
 
 
 def _have_reads(waits: list[SyncWait]) -> bool:
-    """Whether ``waits`` include linearizable reads that wait for a sync, which on PostgreSQL proves that no
-    other process has taken over. Such reads need a write batch of their own, even an empty one: the sync of
-    an earlier batch may have begun before they arrived."""
+    """Whether ``waits`` include any linearizable reads. On PostgreSQL, such a read waits for a sync as proof
+    that no other process has taken over. The reads need a write batch of their own, even an empty one,
+    because the sync of an earlier batch may have begun before they arrived."""
     return any(wait.reads is not None for wait in waits)

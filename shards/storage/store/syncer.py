@@ -1,7 +1,7 @@
 """The sync thread: it makes written rounds durable.
 
-A sync takes hundreds of microseconds, during which the event loop can keep working; a sync from a thread of
-its own costs the loop about ten microseconds. All rounds that are written during a sync share the next one.
+A sync takes hundreds of microseconds. Running it on a separate thread lets the event loop keep working, and
+costs the loop only about ten microseconds. All rounds that are written during a sync share the next sync.
 
 Python runs one thread at a time, and compiled code holds the GIL until its next system call. If the loop
 continued to apply entries for half a millisecond, the sync would begin that much later. So the loop can wait
@@ -16,7 +16,8 @@ from collections.abc import Callable
 from typing import Any, Final, Protocol
 
 BEGIN_TIMEOUT_S: Final = 0.002
-"""The longest wait for a sync to begin: on a busy host the thread may not get a CPU."""
+"""The longest time that the event loop waits for a sync to begin. The limit is needed because, on a busy
+host, the sync thread may not get a CPU."""
 
 
 class SyncableStore(Protocol):
@@ -38,7 +39,7 @@ class SyncRequests:
     """Hands requests for syncs from the event loop to the thread that syncs, and reports their completion
     back to the loop.
 
-    ``done`` is called on the loop's thread with the highest round of each successful sync.
+    ``on_done`` is called on the loop's thread with the highest round of each successful sync.
     """
 
     __slots__ = ("_begun", "_last_requested", "_loop", "_on_done", "_queue", "_should_wait")
@@ -51,15 +52,15 @@ class SyncRequests:
         self._last_requested: int | None = None
         """The last round that was requested and is not known to be durable."""
         self._should_wait = False
-        """Whether :meth:`begin` should wait for the latest request: no other sync was running when it was
-        made, and :meth:`begin` has not waited for it yet."""
+        """Whether :meth:`begin` should wait for the latest sync request. It is True if no other sync was
+        running when that request was made, and :meth:`begin` has not waited for the request yet."""
         self._queue: Final[queue.SimpleQueue[int | None]] = queue.SimpleQueue()
 
     # --- On the loop's thread -----------------------------------------------------------------------
 
     def request(self, round_number: int) -> None:
-        """Requests a sync of everything written so far, up to ``round_number``. The ``done`` callback reports
-        its completion, unless a sync has failed or :meth:`close` was called."""
+        """Requests a sync of everything written so far, up to ``round_number``. The ``on_done`` callback
+        reports its completion, unless a sync has failed or :meth:`close` was called."""
         if self._last_requested is None:
             self._should_wait = True
             self._begun.acquire(blocking=False)
@@ -67,8 +68,8 @@ class SyncRequests:
         self._queue.put(round_number)
 
     def begin(self) -> None:
-        """Waits until the requested sync begins, about 50 µs and at most ``BEGIN_TIMEOUT_S``. Returns at once
-        if another sync was running at the request.
+        """Waits until the requested sync begins. That takes about 50 µs, and at most ``BEGIN_TIMEOUT_S``.
+        Returns at once if another sync was running when the request was made.
 
         Waiting releases the GIL. Otherwise the event loop's further work would delay the start of the sync
         thread.
@@ -120,9 +121,9 @@ class SyncThread(SyncRequests):
     """The thread that syncs a node's store to its disk on request; see
     :class:`quorate.shards.replica.interfaces.store.Syncer`.
 
-    ``failed`` is called on the loop's thread once, with the error of the first sync that fails, and no sync
-    follows. A second try could succeed without the data, since the system may have dropped the pages that it
-    could not write.
+    If a sync fails, ``on_failure`` is called once on the loop's thread with the error, and the thread makes
+    no further syncs. A retry could report success although the data is lost, since the system may have
+    dropped the pages that it could not write.
     """
 
     __slots__ = ("_on_failure", "_store", "_thread")

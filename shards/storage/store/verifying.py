@@ -1,4 +1,4 @@
-"""Reads a stopped node's data as a whole, and verifies every checksum. Changes nothing."""
+"""Reads all data of a stopped node, and verifies every checksum. Changes nothing."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def _verify_family(
     """Reads and verifies all rows of a column family. RocksDB checks each block's checksum. Log entries and
     rows of ``meta`` have checksums of their own, which are checked too.
 
-    ``progress`` is called regularly with the number of rows read, counted on from ``rows_before``.
+    ``progress`` is called regularly with ``rows_before`` plus the number of rows read so far.
     """
     rows = size = 0
     fault = ""

@@ -53,7 +53,7 @@ class GroupSnapshot:
     """A group's state at one moment; see :class:`quorate.shards.replica.interfaces.store.StateView`.
 
     Any thread may read it, but only one thread at a time. All reads share one cursor, since RocksDB cannot
-    copy it. So a scan has to move the cursor back if another read has moved it.
+    copy a cursor. So a scan has to move the cursor back if another read has moved it.
     """
 
     __slots__ = ("_cursor", "_end", "_prefix")
@@ -160,8 +160,8 @@ def scan_backward(
 
 
 class LogEnds(NamedTuple):
-    """The bounds of a stored log: the index and term of the entry before its first entry, and of its last
-    entry."""
+    """The bounds of a stored log. ``base`` and ``base_term`` identify the entry just before the first stored
+    entry. ``last`` and ``last_term`` identify the last entry."""
 
     base: Index
     """The index of the last entry that compaction deleted from the log; 0 if there is none. The log has
@@ -212,9 +212,9 @@ class GroupLog:
         return record_term(record)
 
     def entries(self, low: Index, high_exclusive: Index, bytes_max: int) -> Sequence[Entry]:
-        """Entries from ``low`` to before ``high_exclusive``, or to the end of the log. Their records have at
-        most ``bytes_max`` bytes together, unless the first alone has more. Raises ``StoreFailed``,
-        ``StoreDamaged``."""
+        """Returns the entries with ``low <= index < high_exclusive``, or fewer if the log ends earlier. The
+        total size of their records is at most ``bytes_max``, but the first entry is returned even if it is
+        larger. Raises ``StoreFailed``, ``StoreDamaged``."""
         self._check_in_range(low)
         high = min(high_exclusive, self._last + 1)
         if low >= high:

@@ -5,7 +5,8 @@ is missing is damage, and RocksDB cannot tell the two apart:
 
 - Its point-in-time recovery silently drops acknowledged records after a damaged one.
 - One flipped bit can turn a record's type into a recyclable one. In the first record of a file, all recovery
-  modes, even the strict one, take this for the end of the log. In a later record, the open never returns.
+  modes, even the strict one, take this for the end of the log. In a later record, the flipped bit makes
+  opening the database hang.
 
 So RocksDB only ever opens a log without faults, or one whose torn tail was cut off.
 
@@ -63,9 +64,10 @@ class WalReport(NamedTuple):
     write batches it contains around that place."""
 
     fault: str | None
-    """Place and kind of the first fault; None if there is none."""
+    """The location and kind of the first fault; None if the log has no fault."""
     last: int | None
-    """Round of the last batch before the fault, or of the whole log; None if there is no batch."""
+    """The round of the last batch before the fault. If the log has no fault, it is the round of the log's
+    last batch. None if there is no such batch."""
     synced: int
     """The highest round that any batch, before or after the fault, records as synced; 0 if there is none."""
     cut: tuple[Path, int] | None
@@ -75,8 +77,9 @@ class WalReport(NamedTuple):
     resumed: int | None
     """Round of the first batch after the fault; None if there is none."""
     padded: tuple[tuple[Path, int], ...]
-    """Files that end in zeros, and where the zeros begin. A crash leaves them if a file had grown before its
-    new part was written. RocksDB reports damage if there are fewer zeros than a record's header has bytes."""
+    """The files that end in zeros, each with the offset at which the zeros begin. A crash leaves such zeros
+    if a file had been extended but its new part was not yet written. They must be cut off, because RocksDB
+    reports damage if the run of zeros is shorter than a record header."""
 
     @property
     def lost_round(self) -> int | None:
@@ -267,9 +270,9 @@ def _find_resume_offset(data: bytes, offset: int, log_number: int) -> int:
 
 
 def _read_round_row(batch: bytes) -> RoundRow | None:
-    """Reads from a serialised RocksDB write batch the row that the store puts first in every batch: the
-    batch's number, and the number of the last batch synced before it. Returns None if that row is missing or
-    damaged."""
+    """Parses a serialised RocksDB write batch, and returns the row that the store puts first in every batch.
+    That row has the batch's number, and the number of the last batch that was synced before it. Returns None
+    if the row is missing or damaged."""
     try:
         if batch[_BATCH_HEADER_BYTES] != _PUT_IN_COLUMN_FAMILY:
             return None

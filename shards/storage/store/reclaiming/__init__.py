@@ -1,6 +1,6 @@
 """Compacts deleted rows away, because they take disk space and slow down scans.
 
-- ``removals.py``: counts them, and decides what to compact. Start reading here.
-- ``scan_timing.py``: estimates what they cost scans
+- ``removals.py``: counts deleted rows, and decides what to compact. Start reading here.
+- ``scan_timing.py``: estimates how much time scans lose on deleted rows
 - ``reclaimer.py``: the thread that compacts
 """

@@ -22,8 +22,8 @@ _PAUSE_FACTOR: Final = 20
 """After a compaction, the thread pauses for this multiple of the compaction's duration."""
 _PAUSE_S_MAX: Final = 60.0
 _URGENT_PAUSE_DIVISOR: Final = 8
-"""The pause between compactions is divided by this if the disk is low on space, or if scans have spent more
-than ``_URGENT_LOST_S`` on skipping deleted rows."""
+"""The pause between compactions is divided by this number when compaction is urgent. It is urgent if the disk
+is low on space, or if scans have spent more than ``_URGENT_LOST_S`` on skipping deleted rows."""
 _URGENT_LOST_S: Final = 0.1
 
 
@@ -31,7 +31,8 @@ class Compactor(Protocol):
     """The operations of the database that the :class:`Reclaimer` needs."""
 
     def tables(self, family: int) -> Sequence[TableFile]:
-        """The table files of a column family. Returns the same object for as long as they do not change."""
+        """Returns the table (SST) files of a column family. It returns the same list object until the set of
+        files changes."""
 
     def compact(self, family: int, span: Span) -> bool:
         """Compacts the key range ``span`` of a column family, which frees the space of its deleted rows.
@@ -90,8 +91,8 @@ class Reclaimer:
             self._thread.join()
 
     def step(self) -> None:
-        """Compacts one key range in each column family that needs it, unless the pause after the last
-        compaction still lasts. Blocks."""
+        """Compacts one key range in each column family that needs it. Does nothing during the pause that
+        follows each compaction. Blocks."""
         began_s = self._now()
         tables = [table for family in self._removals for table in self._compactor.tables(family)]
         self._space.table_bytes = sum([table.size for table in tables])

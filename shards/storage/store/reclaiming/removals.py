@@ -4,9 +4,9 @@ A removal only writes a tombstone. The row keeps its space, and scans step over 
 them. RocksDB compacts when much was written, never because much was removed.
 
 The first keys of the tables divide all keys into *cells*, and each cell counts its removed rows. A compaction
-takes the cell with the most, and its neighbours. The bytes that it rewrites must fit into a budget, or a few
-removals would have the store rewrite its tables all day. The budget grows with the removed rows, with the
-time that scans lose on them, and with the time since the last compaction.
+covers the cell with the most removed rows, and its neighbours. The bytes that the compaction rewrites must
+fit into a budget. Otherwise a few removals would make the store rewrite its tables all day. The budget grows
+with the removed rows, with the time that scans lose on them, and with the time since the last compaction.
 """
 
 from __future__ import annotations
@@ -20,25 +20,25 @@ from quorate.shards.storage.store.layout import KEYS_END
 TABLE_BYTES: Final = 16 << 20
 """The size of the tables that a compaction writes."""
 ROWS_MIN: Final = 500
-"""A key range with fewer removed rows than this is compacted only on a full disk. A scan steps over this many
-in about 0.1 ms."""
+"""A key range with fewer removed rows than this is compacted only on a full disk. A scan skips this many
+removed rows in about 0.1 ms."""
 RANGE_ROWS: Final = 128
-"""A range deletion counts as this many removed rows, plus ``_CELL_ROWS`` for each cell (a table's key range)
-that it covers entirely."""
+"""A range deletion is counted as this many removed rows. It also adds ``_CELL_ROWS`` for each cell (a table's
+key range) that it covers entirely."""
 _UPPER_LEVELS: Final = (0, 1)
 """The levels of RocksDB whose tables overlap, so that any compaction may rewrite them all."""
 _NEIGHBOURS: Final = 8
 """A compaction covers the cell (a table's key range) with the most removed rows, and up to this many cells on
 each side. So it lasts only seconds."""
 
-# A compaction's budget in bytes: for each removed row, for each second since the last compaction, and for
-# each second that scans have lost on removed rows.
+# The three parts of a compaction's budget, in bytes that it may rewrite. The budget grows with each removed
+# row, with each second since the last compaction, and with each second that scans have lost on removed rows.
 _BYTES_PER_ROW: Final = 1 << 10
 _BYTES_PER_SECOND: Final = 128 << 10
 _BYTES_PER_LOST_SECOND: Final = 256 << 20
 _CELL_ROWS: Final = 2 * TABLE_BYTES // _BYTES_PER_ROW
-"""The removed rows that are counted for a cell (a table's key range) that was deleted entirely. They give the
-compaction enough budget to rewrite two tables."""
+"""The number of removed rows to assume for a cell (a table's key range) that was deleted entirely. This
+number gives the compaction enough budget to rewrite two tables."""
 
 
 class TableFile(NamedTuple):
@@ -61,8 +61,8 @@ class Span(NamedTuple):
 
 
 class Removals:
-    """Counts by key range the deleted rows of one column family that still take up space, and chooses the
-    range to compact next."""
+    """Counts the deleted rows of one column family that still take up space. It keeps a count for each key
+    range, and chooses the range to compact next."""
 
     __slots__ = ("_bounds", "_rows", "_tables")
 
@@ -80,8 +80,8 @@ class Removals:
                 self.add(Span(table.first, table.last + b"\0", float(table.tombstones)))
 
     def update_cell_bounds(self, tables: Sequence[TableFile]) -> None:
-        """Adjusts the key ranges by which deleted rows are counted, so that they begin at the first keys of
-        the current table files. The existing counts are spread over the new ranges."""
+        """Deleted rows are counted by key range. This method realigns those ranges, so that they begin at the
+        first keys of the current table files. The existing counts are spread over the new ranges."""
         if tables is self._tables:
             return
         old_bounds, old_counts = self._bounds, self._rows
@@ -115,13 +115,14 @@ class Removals:
             self._add_to_cell(cell, span.rows / len(cells))
 
     def take_if_worthwhile(self, waited_s: float, lost_s: float, spare: int = 0) -> Span | None:
-        """Returns the key range with the most deleted rows and resets its counts, if compacting it is worth
-        the cost; otherwise None.
+        """Chooses the key range with the most deleted rows. If compacting that range is worth the cost,
+        resets its counts and returns it. Otherwise returns None.
 
-        The bytes to rewrite must fit into a budget. It grows with the deleted rows, with ``waited_s``, the
-        time since the last compaction, and with ``lost_s``, the time that scans have since spent on skipping
-        deleted rows. While space is wanted, the budget is at least ``spare``, the bytes that a compaction can
-        take without filling the disk.
+        The bytes to rewrite must fit into a budget. The budget grows with the number of deleted rows, with
+        ``waited_s`` and with ``lost_s``. ``waited_s`` is the time since the last compaction. ``lost_s`` is
+        the time that scans have since spent on skipping deleted rows. The budget is at least ``spare``. That
+        value is positive only while a copy waits for disk space, and is the number of bytes that a compaction
+        can use without filling the disk.
         """
         span = self._find_densest_span()
         if span is None or (span.rows < ROWS_MIN and spare <= 0):
@@ -137,9 +138,9 @@ class Removals:
 
     def take_urgent(self, free_bytes: int) -> Span | None:
         """Chooses what to compact when the disk is nearly full. Returns the key range with the most deleted
-        rows, and resets that range's count of them. One deleted row is enough, since it may be large. Returns
-        None if no rows were deleted, or if only a few were and the compaction may need more than
-        ``free_bytes``."""
+        rows, and resets that range's count. One deleted row is enough, since the row may be large. Returns
+        None if no rows were deleted. Also returns None if only a few rows were deleted and the compaction may
+        need more than ``free_bytes``."""
         span = self._find_densest_span()
         if span is None or (span.rows < RANGE_ROWS and self._upper_bytes() > free_bytes):
             return None

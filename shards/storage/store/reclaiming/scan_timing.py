@@ -1,4 +1,5 @@
-"""Estimates the time that scans lose on removed rows. rocksdict does not say how many an iterator skips."""
+"""Estimates the time that scans lose on skipping removed rows. An estimate is needed because rocksdict does
+not report how many rows an iterator skips."""
 
 from __future__ import annotations
 
