@@ -8,7 +8,7 @@
 - ``wire/``: the formats and limits that both sides use
 - ``host/``: runs the state machines of a Raft group
 - ``registry.py``: one line for each type; ``levels.py``: one line for each feature that needs a feature level
-- ``errors.py``: the errors that users see; ``public.py``: names classes as users import them
+- ``errors.py``: the errors that users see; ``public.py``: gives classes their public module names
 - ``process_local.py``: values that a forked process must not use
-- ``version.py``: Quorate's version, here because this is the lowest package that all programs import
+- ``version.py``: Quorate's version. It is here because every program imports this package
 """

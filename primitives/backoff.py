@@ -1,4 +1,5 @@
-"""Exponential backoff for loops that sleep. The session core cannot sleep, and has ``Backoff`` instead."""
+"""Exponential backoff for retry loops that sleep. The client's session core never sleeps, and uses the class
+``Backoff`` instead."""
 
 from __future__ import annotations
 
@@ -12,7 +13,7 @@ class RetryDelays:
         self._max_s = max_s
 
     def next_s(self) -> float:
-        """Counts a failure, and returns how long to wait."""
+        """Returns how long to wait after a failure, and doubles the next delay."""
         pause_s = self._next_s
         self._next_s = min(2 * pause_s, self._max_s)
         return pause_s

@@ -1,7 +1,7 @@
-"""Errors that users see, and the codes of a group's answers.
+"""Errors that users see, and the result codes with which a Raft group answers a request.
 
-There are three kinds. An :class:`InvariantViolation` is a bug in Quorate and stops the node. An expected
-outcome, such as a missing key, is a value and not an exception. An operational error derives from
+There are three kinds of failure. An :class:`InvariantViolation` is a bug in Quorate and stops the node. An
+expected outcome, such as a missing key, is a value and not an exception. An operational error derives from
 :class:`QuorateError`; its ``retry`` says whether the call may be retried.
 
 ``make generated`` writes ``docs/reference/errors.generated.md`` from the docstrings of the public errors. So
@@ -22,9 +22,9 @@ class InvariantViolation(BaseException):
 
 
 class MachineMissing(InvariantViolation):
-    """The log contains calls of a user's state machine that this node lacks, or has in a modified form. The
-    node stops, and can continue once it is restarted with the state machine's module, as the error message
-    explains."""
+    """The log contains calls to a user's state machine, but this node lacks that state machine or has
+    modified code for it. The node stops. It can continue after a restart with the state machine's module, as
+    the error message explains."""
 
 
 class Retry(StrEnum):
@@ -97,7 +97,7 @@ class ConfigMismatch(QuorateError):
 
 
 class Compacted(QuorateError):
-    """The history no longer reaches back to the position, or to the revision of a key space. Start a new
+    """The requested position, or revision of a key space, is older than the retained history. Start a new
     watch with ``initial=True``, or read a later revision."""
 
 
@@ -106,8 +106,8 @@ class BadPosition(QuorateError):
 
 
 class Deleted(QuorateError):
-    """The primitive was deleted during a watch or an iteration. Neither continues in a later primitive of
-    that name. A new watch waits until the primitive is created again."""
+    """The primitive was deleted during a watch or an iteration. The watch or iteration does not continue if a
+    primitive of that name is created again. A new watch waits until the primitive is created again."""
 
 
 class WatchOverflow(QuorateError):
@@ -128,8 +128,8 @@ class Overloaded(QuorateError):
 
 class DiskFull(Overloaded):
     """The disk of the node that leads the group has no space for new data. The call took no effect: retry
-    when there is space. Reads still succeed, and so do calls that remove something or that programs need to
-    make progress, such as those that take a task, save a consumer's position or acquire a lock."""
+    when there is space. Reads and removals still succeed. So do the calls that programs need to make
+    progress, such as taking a task, saving a consumer's position or acquiring a lock."""
 
 
 class QuotaExceeded(Overloaded):
@@ -143,9 +143,9 @@ class TooLarge(QuorateError):
 
 class PermissionDenied(QuorateError):
     """The client has no valid token or certificate, or its user lacks the right to make this call. Correct
-    the credentials, or have an administrator grant the right. The call took no effect, unless the error is
-    also an ``OutcomeUnknown`` and its ``retry`` is ``AMBIGUOUS``: the right ended while the call was in
-    progress."""
+    the credentials, or have an administrator grant the right. Normally the call took no effect. But if the
+    right ended while the call was in progress, the error is also an ``OutcomeUnknown``, and its ``retry`` is
+    ``AMBIGUOUS``."""
 
 
 class ProtocolError(QuorateError):
@@ -154,8 +154,9 @@ class ProtocolError(QuorateError):
 
 
 class CommandRefused(QuorateError):
-    """The command does not fit the state, for the reason in the message: a lease has ended, or your own state
-    machine refused it. The call took no effect. State machines raise it to refuse a command."""
+    """The command is not allowed in the current state. For example, a lease has ended, or your own state
+    machine refused the command. The message gives the reason. The call took no effect. State machines raise
+    it to refuse a command."""
 
 
 class UpgradeNeeded(QuorateError):
@@ -185,7 +186,8 @@ def parse_retry_hint_ms(text: str) -> int:
 
 
 class Code:
-    """Answer codes on the wire and in stored answers. Never renumber: they are in logs."""
+    """The result codes of answers, on the wire and in stored answers. Never renumber them, because they are
+    stored in logs."""
 
     OK: Final = 0
     CONDITION: Final = 1
@@ -197,12 +199,15 @@ class Code:
     BATCH_OK: Final = 4
     """The compact answer to a batch whose commands all returned a bare OK; see ``records.CommandBatch``."""
 
-    # The group refused the request, when it applied the command or served the query.
+    # With the following codes, the group refused the request while it applied the command or served the
+    # query.
     SESSION_LOST: Final = 16
     OUT_OF_ORDER: Final = 17
-    """An earlier command of this session and slot is missing: the client resends from that command on."""
+    """An earlier command of this session and slot is missing. The client must resend its commands, starting
+    with the missing one."""
     FORGOTTEN: Final = 18
-    """The client acknowledged this answer, so it is no longer stored. This is a bug in the client."""
+    """The client asked again for an answer that it had already acknowledged, so the answer is no longer
+    stored. This is a bug in the client."""
     ANSWERS_FULL: Final = 19
     UNKNOWN_PRIMITIVE: Final = 20
     """The group has no primitive with this id: the client looks the name up again."""
@@ -230,11 +235,13 @@ class Code:
     QUOTA: Final = 36
     """The namespace has reached its quota. Nothing was logged."""
 
-    # The node answered without the group: nothing was logged, or the outcome is unknown.
+    # With the following codes, the node answered on its own, without an answer from the group. Either nothing
+    # was logged, or the outcome is unknown.
     NOT_LEADER: Final = 64
     """Nothing was logged. The result is the leader's node id, 4 bytes, or empty if it is unknown."""
     WRONG_SLOT: Final = 65
-    """The group does not own the slot at that epoch, or has no replica here: the client needs a newer map."""
+    """The group does not own the slot at that epoch, or has no replica on this node. The client needs a newer
+    shard map."""
     LOST: Final = 66
     """The leader changed before the command was applied: it may or may not be in the log."""
     UNAVAILABLE: Final = 67
@@ -266,9 +273,9 @@ ERRORS: Final[dict[int, type[QuorateError]]] = {
 
 
 AWAITS_TOKEN: Final = "; the client keeps rereading its token file"
-"""Marks the message of a denial that may be temporary: the cluster has served this client before, and its
-token file may still get a new token. The mark is a text because a subclass would change the error name that
-programs see."""
+"""A suffix for the message of a denial that may be temporary. It is added if the cluster has served this
+client before, and the client's token file may still get a new token. A suffix is used instead of a subclass,
+because a subclass would change the error name that programs see."""
 
 
 def is_awaiting_token(error: QuorateError) -> bool:

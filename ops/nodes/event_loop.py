@@ -15,9 +15,9 @@ T = TypeVar("T")
 
 
 def run_process(options: Options, main: Callable[[], Awaitable[T]]) -> T:
-    """Runs ``main`` like ``trio.run``, but on Linux as a trio guest of the engine's own loop. In guest mode
-    each trio iteration costs more, so plain trio is used where its work outweighs the engine's: with the etcd
-    API, and with PostgreSQL, whose standbys run no engine rounds."""
+    """Runs ``main`` like ``trio.run``. On Linux, trio runs in guest mode on top of the engine's own event
+    loop, which makes each trio iteration more expensive. So a node uses plain trio if trio does most of its
+    work. That is the case with the etcd API, and with PostgreSQL, where standbys do not run the engine."""
     if sys.platform != "linux" or options.etcd or options.database:
         return trio.run(main)
-    return Host(may_pace=options.grpc is None).run(main)  # No pacing with gRPC: trio tasks serve it.
+    return Host(may_pace=options.grpc is None).run(main)  # Pacing would delay the trio tasks that serve gRPC.

@@ -1,7 +1,7 @@
 """Measures a host, and judges whether it is fit for a node.
 
-Measuring takes a few seconds and writes a small file beside the data. The limits come from what a node does:
-see the constants.
+Measuring takes a few seconds and writes a small file beside the data. Each limit's constant explains why a
+node needs that limit.
 """
 
 from __future__ import annotations
@@ -23,40 +23,40 @@ from quorate.shards.runtime.process import interpreter
 Verdict = Literal["fit", "weak", "unfit"]
 
 SYNC_WEAK_MS: Final = 10.0
-"""A slower disk sync is rated weak. A write takes at least as long as the syncs of a majority, and common
-SSDs sync in 0.1 to 5 ms."""
+"""A disk sync that takes longer than this is rated weak. Every write waits until a majority has synced it,
+and common SSDs sync in 0.1 to 5 ms."""
 SYNC_UNFIT_MS: Final = 100.0
-"""A slower disk sync is rated unfit. Followers elect another leader after 500 ms of silence, and a disk that
-often takes 100 ms will take 500 ms under load."""
+"""A disk sync that takes longer than this is rated unfit. A disk that often takes 100 ms will take 500 ms
+under load, and after 500 ms of silence the followers elect another leader."""
 PAUSE_WEAK_MS: Final = 50.0
-"""A longer scheduling pause is rated weak. The limit is one tick of the Raft groups' timers."""
+"""A scheduling pause longer than this is rated weak. The limit is one tick of the Raft groups' timers."""
 PAUSE_UNFIT_MS: Final = 250.0
-"""A longer scheduling pause is rated unfit. The limit is half of the silence after which followers elect
-another leader."""
+"""A scheduling pause longer than this is rated unfit. The limit is half of the election timeout."""
 CPUS_WEAK: Final = 2.0
-"""Fewer CPUs are rated weak. One CPU runs the node's engine; syncs and the store's compactions need another
-at the same time."""
+"""A host with fewer CPUs than this is rated weak. A node needs one CPU for its engine, and another for disk
+syncs and compactions."""
 STEPS_WEAK: Final = 10.0
-"""A CPU that runs fewer million Python loop iterations per second is rated weak: a node would serve less than
-half of the documented load."""
+"""The minimum CPU speed, in millions of Python loop iterations per second. A slower host is rated weak,
+because a node on it would serve less than half of the documented load."""
 DRIFT_UNFIT: Final = 0.01
-"""A larger relative clock drift is rated unfit. Leases tolerate clock rates that differ by 2 %, so each clock
-may be off by half of that."""
+"""A relative clock drift above this is rated unfit. Leases tolerate clock rates that differ by 2 %, so each
+clock may be off by 1 %."""
 CLOCK_WEAK_US: Final = 1.0
-"""A clock that takes more microseconds to read is rated weak, since a node reads it several times per engine
-round. Hardware clocks take 0.05 µs, emulated ones more."""
+"""A clock that takes longer than this many microseconds to read is rated weak, because the engine reads it
+several times in each loop iteration. A hardware clock takes 0.05 µs, and an emulated clock takes longer."""
 FILES_RESERVED: Final = 1024
 """The file descriptors that a node reserves for its store's table files and its peer connections."""
 CLIENTS_WEAK: Final = 10_000
 MEMORY_WEAK: Final = 512 << 20
-"""Less available memory is rated weak. A node with millions of entries needs 300 MB, and the system needs
-some to cache table files."""
+"""A host with less available memory than this is rated weak. A node with millions of entries needs 300 MB,
+and the operating system needs more to cache the store's table files."""
 MEMORY_UNFIT: Final = 128 << 20
-"""Less available memory is rated unfit. An idle node needs 80 MB."""
+"""A host with less available memory than this is rated unfit. An idle node needs 80 MB."""
 LOG_BYTES: Final = 256 << 20
 """A leader keeps up to this much of a group's log for a follower that lags."""
 SPACE_UNFIT: Final = 1 << 30
-"""Less free disk space is rated unfit, since compactions need space before they free any."""
+"""A disk with less free space than this is rated unfit, because a compaction needs extra space before it
+frees any."""
 
 _SYNC_TEST_S: Final = 2.0
 _SYNCS_MIN: Final = 20
@@ -65,7 +65,7 @@ _FILE_MAX: Final = 16 << 20
 """The test file is truncated at this size, because a fast disk would write gigabytes during the
 measurement."""
 _SPACE_DIVISOR: Final = 8
-"""The test file takes at most the free space divided by this, since a node on the same disk may need the
+"""The test file may use at most 1/8 of the free disk space, because a node on the same disk may need the
 rest."""
 _PAUSE_TEST_S: Final = 1.5
 _NAP_S: Final = 0.001
@@ -86,7 +86,7 @@ class Finding(NamedTuple):
     found: str
     verdict: Verdict
     reason: str
-    """Why the host is not fit, and what to do; empty if it is."""
+    """Why the check is weak or unfit, and what to do about it. Empty if the verdict is "fit"."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -96,7 +96,7 @@ class Measurements:
     syncs_ms: Sequence[float]
     """Times to append 4 KiB to a file and sync it. Empty if the disk has no room for the file."""
     pause_ms: float
-    """The longest time for which a waiting process did not run."""
+    """The longest scheduling pause, during which this process was ready but did not run."""
     processors: float
     steps: float
     """Millions of Python loop iterations per second."""
@@ -220,8 +220,8 @@ def _findings(host: Measurements, groups: int) -> Iterator[Finding]:
 def rate_value(
     check: str, measured_text: str, value: float, *, weak: float, unfit: float, reason: str
 ) -> Finding:
-    """Returns a finding for a value where less is better, by comparing it with the ``weak`` and ``unfit``
-    limits. If more is better, callers negate the value and the limits."""
+    """Rates ``value`` against the limits ``weak`` and ``unfit``, and returns the finding. Smaller values are
+    better. If larger values are better, negate the value and both limits."""
     verdict: Verdict = "unfit" if value > unfit else "weak" if value > weak else "fit"
     return Finding(check, measured_text, verdict, "" if verdict == "fit" else reason)
 
@@ -317,8 +317,9 @@ def _longest_pause() -> float:
 
 
 def _measure_speed() -> tuple[float, float]:
-    """Returns millions of Python loop iterations per second, and the microseconds to read the clock. Each is
-    the best of several tries, since other processes can only make it worse."""
+    """Returns the CPU's speed in millions of Python loop iterations per second, and the time to read the
+    clock in microseconds. Each is the best result of several tries, because other processes can only slow it
+    down."""
     steps = clock = math.inf
     for _ in range(5):
         started_at = time.thread_time()
@@ -334,7 +335,7 @@ def _measure_speed() -> tuple[float, float]:
 
 
 def processors() -> float:
-    """The CPUs that this process may use, as far as its control groups allow."""
+    """Returns how many CPUs this process may use, within the quotas of its cgroups."""
     quotas = [
         *(text.split() for text in _read_cgroup_files("", "cpu.max")),
         *zip(
@@ -349,7 +350,7 @@ def processors() -> float:
 
 
 def memory_limit() -> float:
-    """The bytes that this process's control groups allow; infinite without a limit."""
+    """Returns the memory limit of this process's cgroups in bytes, or infinity if there is none."""
     limits = (*_read_cgroup_files("", "memory.max"), *_read_cgroup_files("memory", "memory.limit_in_bytes"))
     return min([math.inf, *(int(text) for text in limits if text != "max")])
 
@@ -366,8 +367,8 @@ def _available_memory() -> float:
 
 def _read_cgroup_files(controller: str, name: str) -> Iterator[str]:
     """Yields the contents of the control file ``name`` for the process's cgroup and its ancestors.
-    ``controller`` is the cgroup v1 controller, or empty for v2. A container sees its own cgroup as the root,
-    whatever its path is."""
+    ``controller`` is the cgroup v1 controller, or empty for v2. The root is included because a container sees
+    its own cgroup as the root, whatever path the kernel reports."""
     try:
         groups = [line.split(":", 2) for line in _OWN_CGROUPS.read_text().splitlines()]
     except OSError:
@@ -383,7 +384,7 @@ def _read_cgroup_files(controller: str, name: str) -> Iterator[str]:
 
 
 def _filesystem(folder: Path) -> str:
-    """The type of the file system with ``folder``."""
+    """Returns the type of the file system that contains ``folder``."""
     device = os.stat(folder).st_dev
     number = f"{os.major(device)}:{os.minor(device)}"
     filesystem = "unknown"

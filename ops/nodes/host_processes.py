@@ -1,9 +1,9 @@
 """``quorate serve --processes``: runs several nodes on this host, and restarts those that die or hang.
 
 The first node is the one that ``serve`` runs without that flag. The others join its cluster. Node *k* listens
-*k* - 1 ports higher, and keeps its data in ``DIR/+k``. A node whose number is above ``--processes`` still
-runs, until it has handed its replicas over; then its store is deleted. A directory that may have the last
-copy of a group always stays. There is only one ``--health`` port, which answers for all nodes.
+*k* - 1 ports higher, and keeps its data in ``DIR/+k``. If ``--processes`` is lowered, each surplus node keeps
+running until it has handed its replicas over. Then its store is deleted. A directory is never deleted if it
+may have the last copy of a group. There is only one ``--health`` port, which answers for all nodes.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ if TYPE_CHECKING:
 
 PROCESSES_MAX: Final = 32
 NODE_MIB: Final = 512
-"""The memory that docs/run/plan.md asks for a node with the default cache."""
+"""The memory in MiB that a node with the default cache size needs, according to docs/run/plan.md."""
 STOP_S: Final = 25.0
 """Seconds that a node gets to hand over its leaderships and close its store. The systemd unit allows 30 s."""
 _POLL_S: Final = 0.2
@@ -63,8 +63,9 @@ OnServing = Callable[[], Awaitable[None]]
 
 
 def parse_process_count(option: int | str | None, cache_mib: int = CACHE_MIB_DEFAULT) -> int:
-    """Returns the number of processes for a value of ``--processes``. ``auto`` leaves a quarter of the cores
-    to syncs and compactions, and stays within a container's memory. Raises Failure."""
+    """Returns the number of processes for a value of ``--processes``. With ``auto``, the number leaves a
+    quarter of the cores free for disk syncs and compactions, and fits in the container's memory limit. Raises
+    Failure."""
     text = "1" if option is None else str(option).strip().lower()
     if text == "auto":
         fit_in_memory = memory_limit() / ((NODE_MIB - CACHE_MIB_DEFAULT + cache_mib) << 20)
@@ -80,21 +81,21 @@ def directory_of(data: Path, number: int) -> Path:
 
 
 def extra_node_numbers(data: Path) -> list[int]:
-    """The numbers of the nodes after the first that have a directory."""
+    """Returns the numbers of the extra nodes (2 and up) that have a data directory under ``data``."""
     return [number for number in range(2, PROCESSES_MAX + 1) if os.path.isdir(directory_of(data, number))]
 
 
 def must_keep(directory: Path) -> bool:
-    """Whether the directory of one of the host's extra nodes (all but the first) may have the last copy of a
-    group, so that only an operator may delete it."""
+    """Whether a node's directory must not be deleted automatically, because it may have the last copy of a
+    group."""
     from quorate.shards.storage.store.directory import may_be_last_copy  # the supervisor rarely needs this
 
     return is_member(directory) or bool(describe_foreign_store(directory)) or may_be_last_copy(directory)
 
 
 def _is_unused(directory: Path) -> bool:
-    """Whether a directory that lacks the ``admission`` file holds no replicas. It may hold some if only that
-    file was lost."""
+    """Whether a node's directory is known to hold no replicas. Call this for a directory without an
+    ``admission`` file. Such a directory may still hold replicas, if only that file was lost."""
     from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
     from quorate.shards.storage.store.directory import DirectoryRefused, StoreDirectory, read_node_name
     from quorate.shards.storage.store.own_files import is_own_file
@@ -114,8 +115,8 @@ def _is_unused(directory: Path) -> bool:
 
 
 def _delete_node_store(directory: Path, is_needed: bool) -> None:
-    """Deletes the store of one of the host's extra nodes. ``is_needed`` says that a new node will use the
-    directory. Raises OSError."""
+    """Deletes the store of an extra node (any node but the host's first). Pass ``is_needed`` if a new node
+    will use the directory. Raises OSError."""
     from quorate.shards.storage.store.set_aside import delete_store, remove_if_empty
 
     if not directory.is_dir():
@@ -129,13 +130,14 @@ def _delete_node_store(directory: Path, is_needed: bool) -> None:
 
 
 def settings_of(first: Settings, number: int, count: int) -> Settings:
-    """The settings of a host's node, counted from 1, if the host is to run ``count`` nodes."""
+    """Derives the settings of the host's node ``number`` (counted from 1) from those of the first node.
+    ``count`` is the number of nodes that the host should run."""
     return replace(first, node=_derive_node_config(first.node, number, count))
 
 
 def _derive_node_config(first: NodeConfig, number: int, count: int) -> NodeConfig:
     if number == 1:
-        return replace(first, health=None)  # The supervisor answers there, for all nodes.
+        return replace(first, health=None)  # The supervisor serves the health port for all nodes.
 
     def shift_port(address: tuple[str, int]) -> Address:
         return Address(address[0], address[1] + number - 1)
@@ -155,8 +157,8 @@ def _derive_node_config(first: NodeConfig, number: int, count: int) -> NodeConfi
         grpc=first.grpc and shift_port(first.grpc),
         etcd=tuple((shift_port(one), space) for one, space in first.etcd),
         etcd_settings=replace(first.etcd_settings, advertise=advertised),
-        # With the first node's address, this node finds its cluster even after the host's addresses have
-        # changed.
+        # Include the first node's address, so that this node finds its cluster even after the host's
+        # addresses have changed.
         cluster={**first.cluster, name: shift_port(first.cluster[first.name])},
         join=tuple(dict.fromkeys(members)),
         spare=False,
@@ -165,7 +167,8 @@ def _derive_node_config(first: NodeConfig, number: int, count: int) -> NodeConfi
 
 
 def _check_derivable(first: NodeConfig, count: int) -> None:
-    """Raises Failure unless ``count`` nodes can be derived from the first one."""
+    """Raises Failure unless the first node's addresses leave room for ``count`` nodes on consecutive
+    ports."""
     if first.peer is None:
         raise Failure(f"--peer is missing: the {count} processes of {first.name} must reach one another")
     for (host, port), _ in first.etcd_settings.advertise:
@@ -194,10 +197,10 @@ async def serve_health(
     problems: Callable[[], dict[str, str]],
     warnings: Callable[[], dict[str, str]] = dict,
 ) -> AsyncIterator[None]:
-    """Serves ``--health`` during the block, in a process that runs no node itself. ``hosts``: the host's
-    names. ``problems`` returns each readiness condition's name with its problem, or with an empty string if
-    it is met. ``warnings`` returns the problems that do not keep the host from serving. Raises Failure if it
-    cannot listen."""
+    """Serves the ``--health`` port during the block, for a process that runs no node itself. ``hosts`` are
+    the names of this host. ``problems`` returns a dict that maps each readiness condition to its problem, or
+    to an empty string if it is met. ``warnings`` returns a similar dict of problems that do not affect
+    readiness. Raises Failure if it cannot listen."""
     if address is None:
         yield
         return
@@ -222,8 +225,8 @@ async def serve_health(
 
 
 class Plan:
-    """The nodes that the options ask for: one node in this process, or several nodes in separate
-    processes."""
+    """Decides from the options which nodes to run, and runs them. A single node runs in this process, and
+    several nodes run in separate processes."""
 
     def __init__(self, options: Options) -> None:
         """Checks the options, and works out which nodes to run. Raises Failure."""
@@ -241,8 +244,8 @@ class Plan:
             _check_derivable(self.first, self.numbers[-1])
 
     async def run(self, *, until_eof: bool, served: OnServing | None = None) -> int:
-        """Runs the nodes until a signal, or until the cluster has removed them. ``served`` starts in the
-        background once the first node serves. Returns the exit code. Raises Failure."""
+        """Runs the nodes until a signal, or until the cluster has removed them. Once the first node serves
+        clients, calls ``served`` in the background. Returns the exit code. Raises Failure."""
         first = self.first
         if len(self.numbers) == 1:
             from quorate.ops.nodes import serve  # loads the store, which no other command needs
@@ -292,16 +295,17 @@ class _HostSupervisor:
         os.environ.pop("NOTIFY_SOCKET", None)  # Only this process reports to systemd.
         self._send, self._events = trio.open_memory_channel[Event](math.inf)
         self._first_is_serving: Final = trio.Event()
-        """Set once the first node serves. By then it has created the data directory, and it is known not to
-        have been replaced by the cluster."""
+        """Set once the first node serves clients. At that point, the data directory exists, and the cluster
+        has not replaced the first node."""
         self._ready: Final = trio.Event()
         self._unmet_conditions: Final = {
             process_name(first.name, number): _STARTING
             for number in numbers
             if number == 1 or is_member(directory_of(first.data, number))
         }
-        """For each node: the condition that it waits for, or an empty string if it serves. New nodes join in
-        the background, and are added only once they have joined."""
+        """Maps each node's name to the condition that the node waits for, or to an empty string if it serves
+        clients. A new node joins the cluster in the background, and is added here only after it has
+        joined."""
         self.scope = trio.CancelScope()
         self.code = DONE
 
@@ -320,11 +324,13 @@ class _HostSupervisor:
             for number in self._numbers[1:]:
                 nursery.start_soon(self._run_extra_node, number)
             await self._supervise(1)
-            # The cluster has removed the host. The other nodes may not have handed over everything yet.
+            # The first node has exited, so the cluster has removed this host. Wait until the other nodes have
+            # handed over their replicas.
             others = [directory_of(self._first.data, number) for number in self._numbers[1:]]
             while any(map(is_member, others)):  # noqa: ASYNC110 - other processes change them
                 await trio.sleep(_POLL_S)
-            # systemd would count an end before READY as a failure, and start the host again.
+            # If this process exited before sending READY, systemd would count that as a failure and restart
+            # it.
             await self.manager.notify("READY=1")
             self.scope.cancel()
 
@@ -336,7 +342,8 @@ class _HostSupervisor:
     async def _run_extra_node(self, number: int) -> None:
         directory = directory_of(self._first.data, number)
         while True:
-            # A new node joins through the first one, which also creates DIR, so it waits for that node.
+            # A new node must wait for the first node, which creates the data directory and lets the new node
+            # join.
             if not is_member(directory):
                 await self._first_is_serving.wait()
                 if (self._first.data / "removed").exists():
@@ -413,7 +420,7 @@ class _HostSupervisor:
             self._ready.set()
 
     def problems(self) -> dict[str, str]:
-        """Returns each readiness condition of the host with its problem, or with an empty string if it is
+        """Maps each readiness condition of the host to its problem, or to an empty string if the condition is
         met."""
         node_problems = {
             name: condition and f"it waits for {condition}"
@@ -441,8 +448,8 @@ class _HostSupervisor:
 
 
 def _unmet_condition(config: NodeConfig, running: RunningNode) -> str:
-    """Returns the condition that keeps a node from serving, or an empty string. The host's first node also
-    reports each voter on its host that cannot start."""
+    """Returns the condition that keeps a node from serving, or an empty string. For the host's first node, a
+    voter on the same host that cannot start also counts as such a condition."""
     return running.waits_for() or describe_missing_directory(
         config.name, config.data, config.siblings, running.cluster.disconnected_voters
     )

@@ -1,4 +1,4 @@
-"""The hosts and addresses that users name in flags and files."""
+"""Parses and checks the hosts and addresses in flags and configuration files."""
 
 from __future__ import annotations
 
@@ -54,8 +54,9 @@ def parse_address(text: str, flag: str) -> Address:
 
 
 def parse_host(value: str, *, wildcard: bool = False) -> str:
-    """Returns the normalized host in a ``--host`` value, which is a name or an IP address with an optional
-    port. Raises UsageError for anything else. With ``wildcard``, the name may begin with ``*.``."""
+    """Parses a ``--host`` value, which is a host name or an IP address with an optional port. Returns the
+    normalized host. Raises UsageError for any other value. With ``wildcard``, the name may begin with
+    ``*.``."""
     text = value.strip()
     address_match = None if ":" in text and parse_ip_address(text) else _ADDRESS.fullmatch(text)
     host = text if address_match is None else address_match["inner"] or address_match["host"]

@@ -1,4 +1,4 @@
-"""Creates the certificates of a cluster: its CA, and those that the CA signs for nodes and clients."""
+"""Creates a cluster's CA, and the certificates that the CA signs for nodes and clients."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ from quorate.shards.storage.store.small_file import sync_directory
 CA: Final = "ca"
 """The base name of the CA's certificate and key files."""
 CERTIFICATES_ONLY: Final = "ca-certificates-only.pem"
-"""The name of a file with the CA's certificates but without its revocation lists, which etcd's Go client
-refuses to load. The name cannot collide with that of a certificate created here."""
+"""The name of a file that has the CA's certificates without the revocation lists. etcd's Go client needs it,
+because that client refuses a file with revocation lists. No node or client certificate can have this name."""
 LOCAL_HOSTS: Final = ("localhost", "127.0.0.1", "::1")
 """Host names that every node's certificate includes, for commands on the node's own host."""
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.@-]{0,62}")
@@ -90,8 +90,8 @@ def revoke(directory: Path, name: str) -> int:
 
 @contextmanager
 def _lock_directory(directory: Path) -> Iterator[None]:
-    """Holds an exclusive lock on a CA's directory. Without it, concurrent commands could overwrite each
-    other's revocations, or leave one's key next to the other's certificate."""
+    """Holds an exclusive lock on a CA's directory. Without the lock, concurrent commands could overwrite each
+    other's revocations, or leave a key and a certificate that do not match."""
     with ExitStack() as stack:
         with trying_to(f"lock {directory}"):
             try:
@@ -113,7 +113,7 @@ def _revoke(directory: Path, name: str) -> int:
     try:
         certificate = x509.load_pem_x509_certificate(path.read_bytes())
         content = ca_path.read_bytes()
-        read_revoked(content)  # A damaged list must not be replaced by a shorter one.
+        read_revoked(content)  # Raises if the list is damaged, so that no revocation is lost.
         content, numbers = remove_crls(content, authority)
     except OSError as error:
         raise Failure(f"cannot read {path}: {(error.strerror or str(error)).lower()}") from None
@@ -130,7 +130,8 @@ def _revoke(directory: Path, name: str) -> int:
         .issuer_name(authority.subject)
         .last_update(now - _BACKDATE_BY)
         .next_update(max(authority.not_valid_after_utc, now + _BACKDATE_BY))
-        # Other tools need these to tell the lists of two CAs with one name apart (RFC 5280, section 5.2).
+        # Other tools need these extensions to distinguish the lists of two CAs that have the same name (RFC
+        # 5280, section 5.2).
         .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(key.public_key()), critical=False)
         .add_extension(x509.CRLNumber(len(numbers)), critical=False)
     )
@@ -147,7 +148,7 @@ def _revoke(directory: Path, name: str) -> int:
 def _issue(
     directory: Path, name: str, hosts: tuple[str, ...], days: int, *, force: bool
 ) -> IssuedCertificate:
-    """Signs a certificate: a node's if it names hosts, else a client's."""
+    """Issues a node certificate if ``hosts`` is not empty, and otherwise a client certificate."""
     if not _NAME.fullmatch(name) or name == CA:
         raise UsageError(
             f"{name!r} cannot name a certificate: use up to 63 letters, digits, '_', '.', '@' and '-', "
@@ -271,15 +272,16 @@ def _write(
 
 
 def _write_certificates_only(directory: Path, content: bytes) -> None:
-    """Writes only the certificates from ``content``, the CA's file, to a separate file without revocation
-    lists."""
+    """Copies the certificates in ``content``, which is the CA's file, to a separate file. The revocation
+    lists are left out."""
     certificates = "".join(ssl.DER_cert_to_PEM_cert(one) for one in parse_certificates(content))
     with trying_to(f"write to {directory}"):
         _write_file(directory / CERTIFICATES_ONLY, certificates.encode(), 0o644, force=True)
 
 
 def _write_file(path: Path, content: bytes, mode: int, *, force: bool) -> None:
-    """Writes a new file. With ``force`` it replaces an old one in one step, because a node may be reading."""
+    """Writes a new file. With ``force``, replaces an existing file atomically, because a node may be reading
+    it."""
     target = path.with_name(f"{path.name}.{os.getpid()}.new") if force else path
     descriptor = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
     try:

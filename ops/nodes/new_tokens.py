@@ -1,4 +1,4 @@
-"""Makes tokens, and the hashes that a cluster keeps of them."""
+"""Creates access tokens, and the hashes of them that a cluster stores."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ _SECRET_LENGTH: Final = 32
 """The secret's length in characters, which gives 160 bits."""
 _MEMORY_KIB: Final = 19 * 1024
 _ROUNDS: Final = 2
-"""The Argon2 time cost: about 20 ms of work for a node of an older release. It can be low, since the secret
-is too long to guess anyway."""
+"""The Argon2 time cost. Verifying a token with it takes about 20 ms on a node of an older release. The cost
+can be low, because the secret is too long to guess."""
 
 
 def new_token(user: str, note: str = "") -> tuple[str, Token]:

@@ -21,13 +21,13 @@ STATUS_S: Final = 5.0
 STARTING_S: Final = 1.0
 """Seconds between two checks of the node's state while it starts."""
 OUTAGE_S: Final = 5.0
-"""A node whose groups lack a quorum for this many seconds is reported as started anyway. Until then its peers
-may still be connecting."""
+"""If a starting node waits only for groups that lack a quorum, it is reported as started after this many
+seconds. The delay gives its peers time to connect."""
 SERVES_OTHERS: Final = "; meanwhile it serves the other groups"
 """The suffix of the status text of a node that waits only for groups without a quorum."""
 _PINGS_PER_TIMEOUT: Final = 3
-"""The number of pings sent within each watchdog timeout, after which the service manager restarts a silent
-node."""
+"""The number of pings that the node sends within one watchdog timeout. The service manager restarts a node
+that sends none in that time."""
 _SEND_S: Final = 2.0
 """The timeout for sending a message, in seconds. Sending blocks only if the service manager itself hangs."""
 
@@ -53,10 +53,11 @@ class ServiceManager:
         serving: Callable[[], str],
         serves_others: Callable[[], bool] = bool,
     ) -> None:
-        """Reports the node's state until cancelled: readiness once ``ready`` is set, the status from
-        ``waits_for`` or ``serving``, and watchdog pings. An event loop that hangs sends no pings, so the node
-        is restarted. ``serves_others`` returns whether only groups without a quorum keep the node from being
-        ready. That also counts as started after a while, since those groups may be down for long."""
+        """Reports the node's state to the service manager until cancelled. It sends READY once ``ready`` is
+        set. It sends a status text from ``waits_for``, or from ``serving`` if the node waits for nothing. It
+        also sends watchdog pings, so the node is restarted if its event loop hangs. ``serves_others`` returns
+        whether the node waits only for groups that lack a quorum. Those groups may be down for a long time,
+        so such a node is reported as READY after ``OUTAGE_S``."""
         if self._address is None:
             return
         has_reported, due_s = False, math.inf
@@ -79,8 +80,8 @@ class ServiceManager:
                 await ready.wait()
 
     async def notify(self, *fields: str, status: str = "") -> None:
-        """Sends ``fields``, and ``status`` if it has changed. A failure is only logged, once: the node can
-        serve without the service manager."""
+        """Sends ``fields``, and also ``status`` if it has changed. Never raises, because the node can serve
+        without the service manager. Only the first failure is logged."""
         status = " ".join(status.split())
         if status and status != self._status:
             self._status = status
@@ -97,7 +98,8 @@ class ServiceManager:
 
 
 def _socket_address(text: str) -> str | None:
-    """The socket's address. systemd writes the zero byte before an abstract name as ``@``."""
+    """Converts the value of ``NOTIFY_SOCKET`` to a socket address, or to None if it is empty or invalid. A
+    leading ``@`` stands for the zero byte of an abstract socket name."""
     if text.startswith("@"):
         return f"\0{text[1:]}"
     if text and not text.startswith("/"):

@@ -1,7 +1,8 @@
-"""Finds the address to advertise for a node that listens at all addresses.
+"""Finds the address that a node should advertise if it listens on a wildcard address.
 
-It reads the routing table and sends nothing. That also works in a hardened service, where ``/proc`` may show
-only processes, and where netlink sockets (which ``socket.if_nameindex`` needs) may be denied.
+It reads the routing table and sends nothing. It also works in a hardened systemd service. There, ``/proc``
+may show only process directories, and netlink sockets may be forbidden, so ``socket.if_nameindex`` would
+fail.
 """
 
 from __future__ import annotations
@@ -23,8 +24,8 @@ _LOOPBACK: Final = "lo"
 
 
 def find_own_address(*, ipv6: bool) -> str | None:
-    """Returns this host's IPv4 address, or with ``ipv6`` its IPv6 address if it has one. Returns a loopback
-    address if there is no network, and None on systems other than Linux."""
+    """Returns this host's IP address. With ``ipv6``, prefers an IPv6 address, and falls back to IPv4. Returns
+    a loopback address if there is no network, and None on systems other than Linux."""
     try:
         return (_own_ipv6() if ipv6 else None) or _own_ipv4()
     except FileNotFoundError:
@@ -32,7 +33,8 @@ def find_own_address(*, ipv6: bool) -> str | None:
 
 
 def _own_ipv4() -> str | None:
-    """The address of the interface with the best default route, or of the first one that has an address."""
+    """Returns the IPv4 address of the interface with the best default route. If there is none, returns the
+    address of the first interface that has an IPv4 address."""
     rows = [line.split() for line in _ROUTES.read_text().splitlines()[1:]]
     default_routes = sorted((int(row[6]), row[0]) for row in rows if row[1] == row[7] == "00000000")
     lines = _INTERFACES.read_text().splitlines()[2:]

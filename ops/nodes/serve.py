@@ -33,14 +33,16 @@ from quorate.shards.runtime.process.config import (
 from quorate.shards.runtime.process.faults import keep_running
 
 ROLE_POLL_S: Final = 0.1
-"""How often a process on a database checks whether its role has changed."""
+"""Seconds between checks of whether a database-backed process has changed its role, for example from standby
+to active."""
 
 LOST_PERCENT_MAX: Final = 20
 
 
 def node_config(settings: Settings) -> NodeConfig:
-    """Returns the configuration to run the node with. It adds message loss for benchmarks and etcd's backup
-    streaming here, so that a supervisor process neither imports nor logs them."""
+    """Returns the final configuration of the node. This adds two settings: simulated message loss for
+    benchmarks, and backup streaming for the etcd API. They are added this late so that a supervisor process
+    does not import their code or log their warnings."""
     node = replace(settings.node, engine=replace(settings.node.engine, lost_ppm=_lost_ppm()))
     if not node.etcd:
         return node
@@ -50,8 +52,8 @@ def node_config(settings: Settings) -> NodeConfig:
 
 
 def _lost_ppm() -> int:
-    """Returns how many messages between replicas, per million, the node drops for a benchmark, as set by
-    ``QUORATE_LOSE_PERCENT``. Raises Failure."""
+    """Returns the rate, in parts per million, at which the node deliberately drops messages between replicas.
+    Benchmarks set it with ``QUORATE_LOSE_PERCENT``. Raises Failure."""
     text = os.environ.get("QUORATE_LOSE_PERCENT") or "0"
     if not (text.isascii() and text.isdigit() and int(text) <= LOST_PERCENT_MAX):
         raise Failure(f"QUORATE_LOSE_PERCENT={text}: expected a whole number from 0 to {LOST_PERCENT_MAX}")
@@ -68,9 +70,9 @@ async def run(
     waits_for_supervisor: Callable[[RunningNode], str] | None = None,
 ) -> int:
     """Runs the node until a signal, or with ``until_eof`` until standard input ends. Returns the exit code.
-    ``served`` starts in the background once the node serves. ``waits_for_supervisor`` returns what the node
-    still waits for, which is printed regularly for a supervisor that reads standard output. Raises Failure if
-    the node cannot start or fails."""
+    Once the node serves clients, calls ``served`` in the background. If ``waits_for_supervisor`` is given, it
+    must return the condition that the node still waits for. That text is printed regularly, as a heartbeat
+    for the supervisor process. Raises Failure if the node cannot start or fails."""
     received_signals: list[int] = []
     manager = ServiceManager()
     if settings.node.machines:
@@ -106,7 +108,8 @@ async def run(
     except (StartError, NodeFailed, BaseExceptionGroup) as error:
         cause = pick_main_error(error)
         if isinstance(cause, NodeRemoved):
-            # systemd would count an end before READY as a failure, and start the node again.
+            # If this process exited before sending READY, systemd would count that as a failure and restart
+            # it.
             await manager.notify("READY=1", status=str(cause))
             notice(str(cause))
             return DONE
@@ -147,8 +150,8 @@ async def _print_heartbeats(running: RunningNode, waits_for: Callable[[RunningNo
 
 
 async def _report_role_changes(settings: Settings, process: DatabaseStatus, ready: trio.Event) -> None:
-    """Prints ``standby:`` each time the process becomes able to take over. Sets ``ready`` once its cache is
-    loaded."""
+    """Prints ``standby:`` each time the process becomes able to take over from the active process. Sets
+    ``ready`` once the process has loaded its cache."""
     can_take_over, machine_problem = False, ""
     while True:
         role, previous_problem, machine_problem = (

@@ -1,11 +1,11 @@
-"""Starts child processes, restarts them when they end, and stops them at the end.
+"""Starts child processes, restarts them if they exit, and stops them on shutdown.
 
-A child reports that it serves with a line that begins with ``ready:`` on standard output. Its standard input
-is an empty pipe that closes when this process ends, even by KILL, so that ``serve --until-eof`` never
-outlives it.
+A child reports that it serves with a line that begins with ``ready:`` on standard output. The child's
+standard input is an empty pipe, which closes when the supervisor exits or is killed. So a child that runs
+``serve --until-eof`` never outlives the supervisor.
 
-A child may also repeat a line ``waits:``, as a heartbeat, followed by what it still needs before it can
-serve. From the first such line on, a child that falls silent counts as hanging, and is killed.
+A child may also print heartbeats. A heartbeat is a line with ``waits:`` and the condition that the child
+still waits for. If a child stops sending heartbeats, the supervisor considers it hung and kills it.
 """
 
 from __future__ import annotations
@@ -25,8 +25,8 @@ from quorate.shards.logs import log
 PAUSE_S: Final = 2.0
 """Time from the end of a process to its restart."""
 PAUSE_MAX_S: Final = 4.0
-"""The pause doubles up to this while a process never becomes ready. It is short, so that a node with a full
-disk serves soon after there is space again."""
+"""The longest pause before a restart. The pause doubles each time a process exits without having become
+ready. The limit is low, so that a node with a full disk resumes soon after space is freed."""
 GRACE_S: Final = 5.0
 """Seconds between SIGTERM and SIGKILL when a child is stopped."""
 HEARTBEAT_S: Final = 0.5
@@ -48,8 +48,8 @@ class Service:
     """If this file exists when the process ends, it is not restarted."""
     grace_s: float = GRACE_S
     waits: Callable[[str], object] | None = None
-    """If set, the child's heartbeats are monitored. The callback receives what the child waits for, or an
-    empty string if it serves."""
+    """A callback for the child's heartbeats. It receives the condition that the child waits for, or an empty
+    string if the child serves clients. If this is None, heartbeats are not monitored."""
     hanging_beats: int = HANGING_BEATS
 
 
@@ -84,14 +84,16 @@ Event = Started | Ready | Ended
 async def supervise(
     service: Service, events: trio.MemorySendChannel[Event], *, restart: bool, pause_s: float = PAUSE_S
 ) -> None:
-    """Runs ``service`` until cancelled, and with ``restart`` restarts it whenever it ends. Sends ``events``.
+    """Runs ``service`` until cancelled. With ``restart``, starts it again whenever it exits. Reports each
+    start, readiness and exit to ``events``.
 
     When cancelled, it stops the process and waits for its end.
     """
     backoff = RetryDelays(min(2 * pause_s, PAUSE_MAX_S), PAUSE_MAX_S)
     while True:
         # Give the child its own process group, so that Ctrl-C at the terminal does not reach it. Do not give
-        # it its own session, since the kernel may divide CPU time by session first.
+        # it its own session, because the kernel may then schedule it as a separate group, which changes its
+        # CPU share.
         process = await trio.lowlevel.open_process(
             service.command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, process_group=0
         )
@@ -124,8 +126,8 @@ class _OutputReader:
         self._service: Final = service
         self._events: Final = events
         self._missed_beats = 0
-        """Heartbeat intervals since the child's last heartbeat. Unlike elapsed time, this count does not grow
-        while the whole host is paused."""
+        """The number of heartbeat intervals since the child's last heartbeat. A count is used instead of
+        elapsed time, because it does not grow while the whole host is paused."""
 
     async def read(self) -> bool:
         """Reads to the end. Returns whether there was a ``ready:`` line."""

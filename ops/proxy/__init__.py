@@ -1,4 +1,5 @@
-"""``quorate proxy``: serves the gRPC API beside a program, with the ordinary Python client.
+"""``quorate proxy``: a sidecar that serves the gRPC API to local programs. It forwards their calls through
+the ordinary Python client.
 
-- ``running.py``: the service, its secret, and when it ends; ``listening.py``: its socket
+- ``running.py``: the service, its secret and its shutdown. ``listening.py``: its socket
 """

@@ -64,7 +64,7 @@ def _listen_unix(name: str) -> Iterator[socket.socket]:
         listener.bind(name)
         bound_stat = path.stat()
         try:
-            path.chmod(0o600)  # In time: no client can connect before listen().
+            path.chmod(0o600)  # Safe: no client can connect before listen().
             listener.listen(socket.SOMAXCONN)
             yield listener
         finally:

@@ -1,6 +1,7 @@
-"""Runs the proxy, until it gets a stop signal and no program needs it any more.
+"""Runs the proxy. After a stop signal, the proxy keeps running until no program uses it any more.
 
-Callers authenticate with a secret. A caller that has it acts with the proxy's certificate and token.
+Callers authenticate with a secret. A caller that knows the secret acts with the proxy's certificate and
+token.
 """
 
 from __future__ import annotations
@@ -104,8 +105,8 @@ class _SecretGate(Gate):
 
 
 class Proxy:
-    """Connects the gRPC service to the cluster from a proxy process. It implements the service's ``Place``
-    protocol."""
+    """Connects the gRPC service to the cluster when the service runs in a proxy, and not in a node. This
+    class implements the service's ``Place`` protocol."""
 
     def __init__(self, cluster: CommonOptions, secret: bytes) -> None:
         """Raises Failure for an invalid URL, certificate or token. Does not contact a node."""
@@ -129,13 +130,13 @@ class Proxy:
         )
 
     def can_move_sessions(self) -> bool:
-        """Always False: a proxy survives the failures of nodes, and its programs have no other proxy to move
-        to."""
+        """Always False. Sessions need not move, because the proxy survives node failures, and there is no
+        other proxy to move them to."""
         return False
 
     def unavailable_reason(self) -> str:
-        """Always returns an empty string, meaning no trouble: the proxy's programs have nowhere else to go,
-        and their sessions survive an outage."""
+        """Always returns an empty string, which means "available". The proxy's programs have no other
+        endpoint to switch to, and their sessions survive an outage."""
         return ""
 
     def is_cut_off(self, group: GroupId) -> bool:
@@ -152,7 +153,8 @@ async def run(proxy: Proxy, listener: socket.socket, address: str, is_child: boo
     service, stop = Service(proxy, proxy.gate), trio.Event()
     door = Door(proxy.gate, "the proxy", ClientLimits(CONNECTIONS_MAX))
     port = Port(API, door, service.unary, service.streaming)
-    # Import anyio's trio backend now. Later, the import time would count against a node's time to answer.
+    # Import anyio's trio backend now. If it were imported on first use, the delay would count against the
+    # timeout for a node's answer.
     anyio.current_time()
     raise_descriptor_limit()
     gc.freeze()

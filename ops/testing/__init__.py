@@ -1,1 +1,1 @@
-"""Real clusters for the tests of programs, and the pytest plugin."""
+"""Test support for applications: real clusters to test against, and the pytest plugin."""

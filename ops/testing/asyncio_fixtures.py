@@ -1,4 +1,4 @@
-"""Clients for tests that pytest-asyncio runs.
+"""Client fixtures for tests that run under pytest-asyncio.
 
 pytest-asyncio runs the set-up and the tear-down of a fixture in different tasks, but the task that opens a
 client has to close it. So the client gets a task of its own.

@@ -1,8 +1,9 @@
-"""Finds the fixtures that an async test awaits, from the source text of the test and of its fixtures.
+"""Finds out which fixture values an async test awaits, by analysing the source code of the test and of its
+fixtures.
 
-A call cannot tell whether its caller will await the result. So the plugin has to know that in advance. It
-counts only awaits that would fail on a blocking handle, since code that merely receives a handle may want
-either kind.
+The pytest plugin must decide in advance whether a fixture returns a blocking or an async handle, because a
+call cannot detect whether its result will be awaited. The analysis counts only uses that would fail on a
+blocking handle. Code that merely receives a handle may want either kind.
 """
 
 from __future__ import annotations
@@ -18,8 +19,8 @@ _AWAITING_FUNCTIONS: Final = ("create_task", "ensure_future", "gather", "shield"
 
 
 def find_awaited_fixtures(test: Callable[..., Any], scopes: Sequence[Mapping[str, Any]]) -> set[str]:
-    """Returns the names of the fixtures that return ``quorate_client``, or one of its handles, to code that
-    awaits it. ``scopes`` maps names to fixture functions, with the innermost scope first."""
+    """Returns the names of the fixtures whose value is awaited, and is ``quorate_client`` or one of its
+    handles. Each mapping in ``scopes`` maps names to fixture functions. The innermost scope comes first."""
     visited: set[tuple[str, bool]] = set()
     fixture_names: set[str] = set()
 
@@ -78,7 +79,8 @@ def _awaited_names(function: Callable[..., Any], is_result_awaited: bool) -> set
 
 
 def _root_names(node: ast.expr) -> Iterator[str]:
-    """Yields the variables that an expression starts from: ``users`` for ``users.get(key)``."""
+    """Yields the variable names at the root of an expression. For example, yields ``users`` for
+    ``users.get(key)``."""
     match node:
         case ast.Name(name):
             yield name

@@ -1,4 +1,4 @@
-"""``quorate.testing.cluster``: a real cluster for the length of a test."""
+"""``quorate.testing.cluster``: runs a real cluster for the duration of a test."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ STOP_S: Final = 10.0
 
 
 class Completion:
-    """The completion of an operation that has already begun: ``await`` it, or call :meth:`wait` in a program
+    """Lets you wait for an operation that has already begun. ``await`` it, or call :meth:`wait` in a program
     without an event loop. You may also ignore it and continue at once."""
 
     def __init__(self, wait: Callable[[], object]) -> None:
@@ -94,8 +94,8 @@ class Node:
             raise
 
     def start(self) -> Completion:
-        """Starts the node after :meth:`stop` or :meth:`kill`, with the data that it had. Wait for the
-        completion to know that it serves."""
+        """Starts the node after :meth:`stop` or :meth:`kill`, with its previous data. Wait for the returned
+        :class:`Completion` to be sure that the node serves clients."""
         if self._process is not None:
             raise RuntimeError(f"{self.name} is already running")
         self._process = NodeProcess(self._options, self.log)
@@ -103,7 +103,8 @@ class Node:
         return Completion(self.wait_ready)
 
     def stop(self) -> Completion:
-        """Stops the node as an operator does: it hands its leaderships over before it ends."""
+        """Stops the node gracefully, as an operator would. The node hands over its leaderships before it
+        exits."""
         process = self.take_process()
         process.signal(signal.SIGTERM)
         process.signal(signal.SIGCONT)
@@ -179,7 +180,7 @@ class Node:
         return failure
 
     def end(self) -> None:
-        """Kills the node, also if it is still stopping.
+        """Kills all processes of the node, including any that are still shutting down.
 
         :meta private:
         """
@@ -250,9 +251,9 @@ class Cluster:
         return make_client(attach, namespace)
 
     def end_session(self, client: Client | blocking.Client) -> None:
-        """Ends a client's session, as if the client had been cut off for too long. At once it loses its locks
-        and everything else that it holds, and other clients can get them. The client may belong to the event
-        loop of another thread, as under FastAPI's ``TestClient``."""
+        """Ends a client's session, as if the client had been cut off for too long. The client immediately
+        loses its locks and everything else that it holds, so other clients can acquire them. The client may
+        belong to the event loop of another thread, as under FastAPI's ``TestClient``."""
         client.session.lose()
 
     def kill(self) -> None:
@@ -260,8 +261,9 @@ class Cluster:
         kill(*(node for node in self.nodes if node.pid is not None))
 
     def heal(self) -> Completion:
-        """Brings back all nodes that are stopped, killed, frozen or cut off. Wait for the completion to know
-        that they serve. Raises ``StartError`` for a node that has failed, and starts it again, too."""
+        """Brings back all nodes that are stopped, killed, frozen or cut off. Wait for the returned
+        :class:`Completion` to be sure that they serve clients. If a node has failed by itself, this method
+        restarts it and then raises ``StartError``."""
         failures = [failure for node in self.nodes if (failure := node.heal())]
         if failures:
             raise failures[0]
@@ -311,7 +313,8 @@ class Cluster:
             if self._directory is None:
                 directory = Path(tempfile.mkdtemp(prefix="quorate-"))
                 resources.callback(shutil.rmtree, directory, ignore_errors=True)
-                node_launcher.ask(Delete(str(directory)))  # For the case that this process is killed.
+                # The launcher deletes it if this process is killed.
+                node_launcher.ask(Delete(str(directory)))
             else:
                 directory = self._directory.absolute()
                 directory.mkdir(parents=True, exist_ok=True)
@@ -355,7 +358,7 @@ class Cluster:
 
 
 def kill(*nodes: Node) -> None:
-    """Kills running nodes, all of them before it waits for any."""
+    """Kills running nodes. Signals all of them first, and then waits until they have exited."""
     processes = [node.take_process() for node in nodes]
     for process in processes:
         process.signal(signal.SIGKILL)
@@ -391,7 +394,7 @@ def cluster(
     grpc: bool = False,
     port: int | None = None,
 ) -> Cluster:
-    """A real cluster for the length of a ``with`` or ``async with`` block, each node in its own process::
+    """A real cluster for the duration of a ``with`` or ``async with`` block, each node in its own process::
 
         with quorate.testing.cluster() as cluster:
             run_my_program(cluster.url)
@@ -409,17 +412,17 @@ def cluster(
     - ``directory``: where data and logs are kept. By default a temporary directory that is deleted at the
       end.
 
-    Raises ``StartError`` if a node cannot start, with the end of its log, and also at the end of the block if
-    a node has failed.
+    Raises ``StartError`` if a node cannot start. The error includes the end of the node's log. Leaving the
+    block also raises it if a node has failed.
 
-    A ``port`` that is in use raises ``StartError``, so each worker of pytest-xdist needs its own. One
-    launcher process stays for the next cluster, and ends with the test program.
+    A ``port`` that is in use raises ``StartError``, so each worker of pytest-xdist needs its own port. A
+    helper process that launches the nodes keeps running for later clusters, and exits with the test program.
 
-    The environment variable ``QUORATE_SALT``, of up to 32 hexadecimal digits, fixes the salt that decides
-    the slot of each name, and each test's ``quorate_namespace``. The partitions of a map can still move,
-    since their slots also depend on the revision that created it. ``quorate dev``, ``quorate serve`` and
-    ``quorate.embedded`` read the variable, too. Give all nodes the same value: only that of the leader that
-    bootstraps the cluster counts.
+    The environment variable ``QUORATE_SALT``, of up to 32 hexadecimal digits, makes tests repeatable. It
+    fixes the salt that assigns names to slots, and it fixes each test's ``quorate_namespace``. The slots of a
+    map's partitions can still vary, since they also depend on the revision at which the map was created.
+    ``quorate dev``, ``quorate serve`` and ``quorate.embedded`` read the variable, too. Give all nodes the
+    same value, because the cluster takes it from whichever node leads the bootstrap.
     """
     if not 1 <= nodes <= NODES_MAX:
         raise ValueError(f"a test cluster has 1 to {NODES_MAX} nodes, not {nodes}")

@@ -1,5 +1,5 @@
-"""A proxy for a client or handle: blocking inside non-async fixtures, and async in the test that receives it
-from them."""
+"""A proxy that makes a client or handle work in two modes. It blocks when a non-async fixture uses it, and it
+is async when an async test uses it."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ from quorate.router.client.client import Client
 
 
 def can_await(thread: threading.Thread, plain_fixtures: Collection[str]) -> bool:
-    """Whether the caller runs on the event loop of the test's ``thread``, and outside its non-async
-    fixtures."""
+    """Whether the calling code can use ``await``. That requires an event loop in the test's ``thread``, and
+    the caller must not be one of the non-async fixtures in ``plain_fixtures``."""
     if threading.current_thread() is thread:
         # pytest-trio runs plain fixtures in tasks that it names after them. It does not promise these names,
         # so `tests/testing/test_either.py` fails if they change.
@@ -36,8 +36,8 @@ def _make_forwarder(name: str) -> Any:
 
 
 class DualModeProxy:
-    """A proxy for the object ``blocking``. Whenever ``is_async()`` is true, it forwards to the corresponding
-    object of the async ``client`` instead."""
+    """Forwards attribute access to a blocking client or handle. While ``is_async()`` is true, it forwards to
+    the equivalent object of the async ``client`` instead."""
 
     def __init__(self, blocking: Any, client: Client, is_async: Callable[[], bool]) -> None:
         self._blocking: Final = blocking

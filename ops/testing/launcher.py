@@ -1,7 +1,8 @@
-"""The process that starts the nodes of test clusters: it has imported everything, and forks for each node.
+"""The process that starts the nodes of test clusters. It imports everything once, and then forks for each
+node.
 
-This spares each node the second of CPU time that ``quorate serve`` takes for its imports, so that each
-test can have a cluster of its own.
+The imports of ``quorate serve`` take one second of CPU time. Forking avoids that cost, so each test can
+afford a cluster of its own.
 
 It serves one test program, over the socket that is its standard input. A request is a line with a number and
 a JSON object. The answer is a line with the same number and a result. When the socket ends, for whatever
@@ -50,8 +51,8 @@ class Launcher:
         self._end()
 
     def _receive(self) -> tuple[bytes, list[int]]:
-        """The next line, with the descriptors that came with it. It is read byte by byte, because descriptors
-        arrive with the first byte of their line."""
+        """Reads the next request line, and returns it with the file descriptors that came with it. Reads byte
+        by byte, because descriptors arrive with the first byte of their line."""
         line, descriptors = b"", []
         while not line.endswith(b"\n"):
             data, received, _, _ = socket.recv_fds(self._control, 1, 1)
@@ -117,7 +118,7 @@ def main() -> None:
     """Serves the test program at standard input."""
     keep_exit_codes()
     gc.collect()
-    gc.freeze()  # Nodes share these objects' memory as long as no collection writes to them.
+    gc.freeze()  # Keeps the GC from writing to pages that the forked nodes share.
     Launcher(socket.socket(fileno=os.dup(sys.stdin.fileno()))).serve()
 
 

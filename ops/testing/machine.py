@@ -1,4 +1,4 @@
-"""``quorate.testing.machine``: a state machine of your own, without a cluster."""
+"""``quorate.testing.machine``: tests your own state machine without a cluster."""
 
 from __future__ import annotations
 
@@ -50,7 +50,8 @@ from quorate.primitives.wire.records import (
 from quorate.shards.runtime.process.machine_watchdog import make_test_watchdog
 
 __tracebackhide__: Final = True
-"""Makes pytest show the lines of the test and of the state machine, without those in between."""
+"""Hides this module's frames in pytest's tracebacks, so that they show only the test and the state
+machine."""
 _SLOT: Final = SlotId(0)
 _EPOCH: Final = 1
 _TIMEOUT_MS: Final = 10_000
@@ -103,8 +104,9 @@ class Caller:
         self._sequence = 0
 
     def call(self, command: str, *arguments: Value) -> Any:
-        """Runs a command, and returns its result. Raises ``CommandRefused``, and ``QuorateError`` if the
-        command raised another error, which is the ``__cause__``. After an error, the state is unchanged."""
+        """Runs a command, and returns its result. Raises ``CommandRefused`` if the command refuses. If the
+        command raises another error, raises ``QuorateError`` with that error as its ``__cause__``. After an
+        error, the state is unchanged."""
         kind = self._machine.kind
         args: list[Any] = [machine_name(kind), kind.VERSION, command]
         body = encode_arguments(arguments)
@@ -140,7 +142,7 @@ class Caller:
 
 
 class TestedMachine:
-    """A state machine of your own, run in memory as on a leader; see :func:`machine`."""
+    """Runs your own state machine in memory, as a leader would run it; see :func:`machine`."""
 
     __test__ = False  # for pytest
 
@@ -172,8 +174,8 @@ class TestedMachine:
 
     @property
     def kind(self) -> type[StateMachine]:
-        """The state machine class that calls use. Set it to the next version's class, and the next command
-        upgrades the machine."""
+        """The state machine class that runs the calls. To test an upgrade, set it to the class of the next
+        version. The next command then upgrades the machine."""
         return self._kind
 
     @kind.setter
@@ -182,11 +184,13 @@ class TestedMachine:
         self._kind = kind
 
     def call(self, command: str, *arguments: Value) -> Any:
-        """Runs a command from a client that lives as long as this object; see :meth:`Caller.call`."""
+        """Runs a command as the default client, whose session lasts as long as this object; see
+        :meth:`Caller.call`."""
         return self._caller.call(command, *arguments)
 
     def upgrade(self) -> int:
-        """Converts the rows for :attr:`kind` without a command. Returns the version that runs now."""
+        """Upgrades the stored rows to the version of :attr:`kind`, without running a command. Returns the
+        version that now runs."""
         return int(self._command(Op.UPGRADE))
 
     def failed(self) -> list[FailedCall]:
@@ -200,8 +204,9 @@ class TestedMachine:
         return [decode_failed_call(*row) for row in rows]
 
     def retry(self, id: int) -> bool:
-        """Runs a failed timer or hook again, with :attr:`kind`. Returns False if no failed call has this id.
-        If it fails again, it is kept, and this raises like :meth:`call`."""
+        """Runs a failed timer or hook again, using the current :attr:`kind`. Returns False if no failed call
+        has this id. If the call fails again, it stays in the list of failed calls, and this method raises as
+        :meth:`call` does."""
         return bool(self._command(Op.RETRY, check_id(id)))
 
     def drop(self, id: int) -> bool:
@@ -239,9 +244,9 @@ class TestedMachine:
         return Caller(self)
 
     def advance(self, seconds: Duration) -> None:
-        """Moves the clocks forward in one jump, then runs the timers that are due. So a timer that sets
-        itself again runs once for each jump. Raises ``QuorateError`` if a timer fails: its changes are
-        undone, and :meth:`failed` lists it."""
+        """Moves the clocks forward in one jump, and then runs the timers that are due. A repeating timer
+        therefore fires only once per jump. Raises ``QuorateError`` if a timer fails. The timer's changes are
+        then undone, and :meth:`failed` lists it."""
         self._now_ms += math.ceil(to_seconds(seconds) * 1000)
         applier = self._applier
         while True:
@@ -272,7 +277,8 @@ class TestedMachine:
             return _raise_if_error(answer) if isinstance(record, Command) else answer
 
     def _apply(self, records: list[bytes]) -> Answer:
-        """Applies an entry, takes its events, and returns its last answer."""
+        """Applies one log entry, and adds its events to ``events``. Returns the answer to the entry's last
+        record."""
         result = self._applier.apply(encode_entry(self._now_ms, records, LEVEL))
         self._applier.flush(self._rows)
         for _, event_id, row in result.events:
@@ -282,8 +288,8 @@ class TestedMachine:
 
     @contextmanager
     def _guard_calls(self) -> Iterator[None]:
-        """Limits the CPU time of the calls in this block. Chains a ``QuorateError`` to the original exception
-        of the state machine, so that the test shows both."""
+        """Limits the CPU time of the calls in this block. If the block raises ``QuorateError``, sets the
+        state machine's original exception as its cause, so that the test shows both."""
         causes: list[Exception] = []
         caught_token, watchdog_token = caught.set(causes), WATCHDOG.set(self._watchdog)
         try:

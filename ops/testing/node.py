@@ -1,7 +1,8 @@
 """Runs one node of a test cluster in this process. The test controls it over a socket.
 
-The node writes the line ``ready``, or ``failed`` and the reason. It reads ``cut`` and ``reconnect``, and
-answers each with the same word. It stops when the socket ends.
+The node writes the line ``ready`` to the socket, or ``failed`` followed by the reason. The test may send the
+commands ``cut`` and ``reconnect``, and the node echoes each one when it is done. The node stops when the
+socket is closed.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ from quorate.shards.runtime.process.config import SALT_VARIABLE, NodeConfig, Nod
 
 
 class SeverablePlatform:
-    """The host's real platform, except for a network that the test can cut the node off from."""
+    """The host's real platform, but with a network that the test can disconnect."""
 
     def __init__(self) -> None:
         system = SystemPlatform()
@@ -50,7 +51,7 @@ def run(request: Start, channel: socket.socket) -> int:
     output = os.open(request.log, os.O_CREAT | os.O_WRONLY | os.O_APPEND, 0o600)
     for descriptor, target in ((0, os.open(os.devnull, os.O_RDONLY)), (1, output), (2, output)):
         os.dup2(target, descriptor)
-    # The node's previous process may still be stopping. It holds this lock to its very end.
+    # The node's previous process may still be stopping. Wait for it: it holds this lock until it exits.
     lock = os.open(f"{request.options['data']}.lock", os.O_CREAT | os.O_RDWR, 0o600)
     fcntl.flock(lock, fcntl.LOCK_EX)
     os.environ[SALT_VARIABLE] = request.salt
@@ -72,7 +73,7 @@ def run(request: Start, channel: socket.socket) -> int:
 async def _serve(config: NodeConfig, channel: socket.socket) -> None:
     platform = SeverablePlatform()
     stream = trio.SocketStream(trio.socket.from_stdlib_socket(channel))
-    send_lock = trio.Lock()  # The test may read `ready` and send a command before that send has returned.
+    send_lock = trio.Lock()  # A command may arrive while `ready` is still being sent.
     with stop_signal(signal.SIGTERM) as signals:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_handle_commands, stream, send_lock, platform.network, nursery.cancel_scope)

@@ -1,4 +1,5 @@
-"""The pytest plugin: a cluster for the session, and for each test a client with a namespace of its own.
+"""The pytest plugin. It provides one cluster for the whole test session, and gives each test a client with
+its own namespace.
 
 pytest loads this module whenever quorate is installed, so everything else is imported in the fixtures.
 """
@@ -26,17 +27,17 @@ if TYPE_CHECKING:
 
 _NAME_LENGTH: Final = 64
 _RUNS: Final = pytest.StashKey[dict[str, int]]()
-"""For each test id: how many namespaces the test has been given so far."""
+"""The stash key for a dict that counts how many namespaces each test id has been given."""
 _CLIENT: Final = pytest.StashKey[object]()
-"""The value of a test's ``quorate_client``."""
+"""The stash key for the value of a test's ``quorate_client`` fixture."""
 _SYNC_FIXTURES: Final = pytest.StashKey[set[str]]()
-"""The names of a test's fixtures that are not async."""
+"""The stash key for the names of a test's non-async fixtures."""
 
 
 @pytest.fixture(scope="session")
 def quorate_cluster() -> Iterator[Cluster]:
     """A cluster of three nodes, a quorate.testing.Cluster. It serves all tests of the session, or of an xdist
-    worker. Nodes that a test stops, freezes or cuts off are back for the next one."""
+    worker. If a test stops, freezes or cuts off nodes, they are restored before the next test."""
     if sys.platform == "win32":
         pytest.fail(
             "nodes run only on Linux and macOS; run these tests in WSL 2 or in a container", pytrace=False
@@ -71,8 +72,9 @@ def quorate_url(quorate_cluster: Cluster, quorate_namespace: str) -> str:
 
 @pytest.fixture
 def quorate_client(quorate_cluster: Cluster, request: pytest.FixtureRequest) -> Any:
-    """A client in the test's namespace: a quorate.Client in async tests, a quorate.blocking.Client in
-    others. Its calls block in a fixture that is not async. A test may directly await that fixture's handle.
+    """A client in the test's namespace. It is a quorate.Client in async tests, and a quorate.blocking.Client
+    in other tests. Inside a non-async fixture, its calls always block. If such a fixture returns a handle, an
+    async test may still await that handle's methods directly.
     """
     client = request.node.stash[_CLIENT] = request.getfixturevalue(_client_fixture(request.node))
     return client
@@ -158,8 +160,9 @@ def _quorate_blocking_client(quorate_cluster: Cluster, quorate_namespace: str) -
 
 @pytest.fixture
 def _quorate_test_client(request: pytest.FixtureRequest) -> object:
-    """The test's own ``quorate_client``, as a separate fixture. It is needed because pytest-trio opens the
-    async client only for fixtures that have it as an argument."""
+    """Returns the test's own ``quorate_client`` under another fixture name. The dual-mode client fixture
+    takes this as an argument, because pytest-trio opens an async fixture only for fixtures that list it as an
+    argument."""
     return request.node.stash[_CLIENT]
 
 
@@ -180,7 +183,8 @@ def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, Any, None]:
     arguments = getattr(item, "funcargs", {})
     used_cluster, request = arguments.get("quorate_cluster"), arguments.get("request")
     if request is not None and "quorate_cluster" in {*request.fixturenames} - {*request.node.fixturenames}:
-        used_cluster = request.getfixturevalue("quorate_cluster")  # The test requested it dynamically, too.
+        # The test requested it with getfixturevalue.
+        used_cluster = request.getfixturevalue("quorate_cluster")
     if used_cluster is not None:
         try:
             used_cluster.heal().wait()

@@ -1,4 +1,4 @@
-"""Starts nodes, and controls their processes from the test program's side."""
+"""The test program's side of running nodes: starts their processes, and controls them."""
 
 from __future__ import annotations
 
@@ -29,7 +29,8 @@ _LOG_LINES: Final = 20
 
 
 class Launcher:
-    """A handle of the process that starts this program's nodes, see :mod:`quorate.ops.testing.launcher`."""
+    """The test program's connection to the launcher process, which starts its nodes; see
+    :mod:`quorate.ops.testing.launcher`."""
 
     def __init__(self) -> None:
         require_rocksdb()
@@ -53,7 +54,8 @@ class Launcher:
         return self._process.poll() is not None
 
     def ask(self, request: Request, channel: socket.socket | None = None) -> int:
-        """Sends a request, with the node's end of its socket if there is one, and returns the answer."""
+        """Sends a request to the launcher process, and returns the answer. If ``channel`` is given, passes
+        that socket along for the new node."""
         if self._control.fileno() < 0:
             raise RuntimeError("a test cluster belongs to the process that started it, not to its forks")
         with self._lock:
@@ -79,7 +81,8 @@ class Launcher:
         )
 
     def close(self) -> None:
-        """Ends the process, with all nodes that it started, and waits for that."""
+        """Stops the launcher process and all nodes that it started, and waits until the launcher has
+        exited."""
         cancel_close_in_children(self._control.close)
         self._control.close()
         self._process.wait()
@@ -91,8 +94,8 @@ _launcher_lock: Final = threading.Lock()
 
 
 def launcher() -> Launcher:
-    """Returns this program's launcher process, starting it if needed. It is reused for later clusters, and
-    exits with the program, however that ends."""
+    """Returns this program's launcher process, and starts it if needed. Later clusters reuse the launcher. It
+    exits when the program does, even if the program is killed."""
     global _launcher  # noqa: PLW0603
     with _launcher_lock:
         if _launcher is None or _launcher.has_ended:
@@ -129,7 +132,8 @@ class NodeProcess:
         self._answers = 0
         """The number of "cut" and "reconnect" commands that the node has answered."""
         self._reason = ""
-        """Why the node could not start or had to stop, if it said so."""
+        """The reason that the node reported for failing to start or for stopping. Empty if it reported
+        none."""
         self._is_ready = False
         """Whether the node has reported that it serves."""
         self._has_ended = False
@@ -165,8 +169,8 @@ class NodeProcess:
             raise self.failure()
 
     def _wait(self, is_reached: Callable[[], bool], seconds: float | None) -> bool:
-        """Waits until ``is_reached``. Returns False if that takes longer than ``seconds``. One of the waiting
-        threads reads the channel."""
+        """Waits until ``is_reached()`` is true. Returns False if that takes longer than ``seconds``. If
+        several threads wait, only one of them reads from the node's socket."""
         deadline = None if seconds is None else time.monotonic() + seconds
         with self._changed:
             while not is_reached():
@@ -218,7 +222,8 @@ class NodeProcess:
                 self._answers += 1
 
     def failure(self, reason: str | None = None) -> StartError:
-        """The error for a node that does not serve, with the end of its log."""
+        """Returns the error to raise for a node that does not serve clients. The error includes the end of
+        the node's log."""
         reason = reason or self._reason or describe_exit(self._launcher.ask(Wait(self.pid)))
         with self._log.open("rb") as log:
             log.seek(self._log_start)

@@ -12,7 +12,8 @@ Flags = Mapping[str, str | int | list[str]]
 
 
 class Start(msgspec.Struct, frozen=True, tag=True):
-    """Start a node. The request comes with the node's end of its socket. The answer is its process id."""
+    """A request to start a node. The node's end of its control socket is passed with the request. The answer
+    is the node's process id."""
 
     options: Flags
     log: str

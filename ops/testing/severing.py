@@ -1,4 +1,4 @@
-"""A network that a node can be cut off from while its process keeps running."""
+"""A network from which a test can disconnect a node while the node's process keeps running."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ class SeverableNetwork:
     """The operating system's network, which :meth:`cut` can disconnect.
 
     During a cut, no byte arrives or leaves. Connections stay open and silent, as if every packet were lost,
-    and dialling gets no answer. After :meth:`reconnect` the bytes that were sent meanwhile arrive, as TCP
-    would have sent them again.
+    and dialling gets no answer. After :meth:`reconnect`, the bytes that were sent during the cut arrive, as
+    if TCP had retransmitted them.
     """
 
     def __init__(self) -> None:
@@ -128,7 +128,7 @@ class _PausablePoller(SystemPoller):
         self._paused = paused
 
     def resume(self) -> None:
-        """Reports sockets again, and first those that became readable meanwhile."""
+        """Resumes reporting sockets, including those that became readable during the pause."""
         paused, self._paused = self._paused or {}, None
         for fd, on_readable in paused.items():
             super().watch(fd, on_readable)

@@ -1,7 +1,8 @@
 """Answers an export's queries from a backup, with the same state machines as a node.
 
-The state machines read rows by key, and a backup is a stream that may exceed memory. So its rows go into a
-temporary SQLite database first, whose file has no name and vanishes with the process.
+The state machines read rows by key, and a backup is a stream that may exceed memory. So this module first
+loads the backup's rows into a temporary SQLite database. Its file is unlinked, and disappears when the
+process exits.
 """
 
 from __future__ import annotations
@@ -79,8 +80,8 @@ class BackupSource:
             raise Failure("this release cannot read the backup: use the release that saved it")
         self._salt: Final = system.state.shard_map.salt
         self._owners: Final[dict[int, tuple[int, GroupId]]] = {}
-        """Each slot's epoch and group. A slot that was moving may be in two groups; the one with the higher
-        epoch counts."""
+        """Maps each slot to the (epoch, group) of its owner. A slot that was moving during the backup may be
+        in two groups. The group with the higher epoch is its owner."""
         self._committed_transactions: Final[set[bytes]] = set()
         for group in self._groups:
             with closing(self._raw_applier(group)) as applier:

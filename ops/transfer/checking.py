@@ -1,4 +1,4 @@
-"""The first pass of an import: checks the whole file, by the rules with which a leader checks commands.
+"""The first pass of an import. It converts the whole file to commands, and validates them as a leader would.
 
 The commands go into a temporary file. So the input may be a pipe, and cannot change between the passes.
 """
@@ -50,15 +50,16 @@ _decode: Final = json.JSONDecoder(object_pairs_hook=_dict_without_duplicates).de
 
 
 class CheckedFile:
-    """A validated export file, converted to commands. These are stored in ``spool``, an empty temporary
-    file."""
+    """A validated export file, converted to commands. The commands are stored in ``spool``, which must be an
+    empty temporary file."""
 
     def __init__(self, spool: IO[bytes]) -> None:
         self.plans: Final[dict[str, Plan]] = {}
         self.operations: Final[dict[str, set[int]]] = {}
         """For each primitive's name: the operation codes that its entries use."""
         self.digest: Final = hashlib.sha256()
-        """A hash that identifies the file, whatever its encoding and line endings."""
+        """A hash that identifies the file's content. It does not depend on the file's encoding or line
+        endings."""
         self._spool: Final = spool
         self._offsets: Final[dict[str, int]] = {}
         self._line_number = 0
@@ -172,8 +173,8 @@ class CheckedFile:
 
 
 def _decode_lines(stream: IO[bytes]) -> Iterator[str]:
-    """Yields the stream's lines, in any encoding that JSON allows. Invalid bytes become lone surrogates, so
-    the error is raised for the line that contains them."""
+    """Yields the stream's lines, in any encoding that JSON allows. Invalid bytes are decoded as lone
+    surrogates instead of raising here, so that the error is later reported with the right line number."""
     data = stream.read(1 << 16)
     encoding = json.detect_encoding(data)
     errors = "surrogateescape" if encoding.startswith("utf-8") else "surrogatepass"

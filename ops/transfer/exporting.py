@@ -1,4 +1,4 @@
-"""Writes an export. Its last line comes only after everything else has succeeded."""
+"""Writes an export file. The end marker is written last, and only if everything else has succeeded."""
 
 from __future__ import annotations
 
@@ -25,7 +25,8 @@ _NAMESPACES_SHOWN: Final = 20
 
 
 async def write_export(source: Source, namespace: str, names: Sequence[str], prefix: str) -> None:
-    """Writes the primitives with these ``names``, or else all with the ``prefix``, to standard output."""
+    """Exports primitives to standard output. If ``names`` is empty, exports all primitives whose names begin
+    with ``prefix``."""
     namespace_text = _describe_namespace(namespace)
     for name in names:
         if await source.find(name) is None:

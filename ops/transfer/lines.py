@@ -1,8 +1,8 @@
 """Encodes and decodes the fields of an export's lines. An import restores exactly the exported bytes, even
 after jq or JavaScript has rewritten the lines: see :func:`_is_portable_json` and :func:`_keeps_form`.
 
-This guarantee needs no new version of the format. Release 1.0 reads ``value_cbor``, and refuses a file with
-``key_integer``, ``exact``, or a text in place of an integer.
+That guarantee was added after release 1.0 without a new format version, which is safe. Release 1.0 can read
+``value_cbor``. It refuses a file that has ``key_integer``, ``exact``, or a text in place of an integer.
 """
 
 from __future__ import annotations
@@ -31,10 +31,11 @@ _NOUNS: Final[dict[type, str]] = {int: "an integer", str: "a text", bool: "true 
 
 
 def _is_portable_json(value: Any) -> bool:
-    """Whether a value is JSON that stays equal in a tool that reads all numbers as doubles."""
+    """Whether a value is plain JSON that survives unchanged in a tool that reads all numbers as doubles, such
+    as jq."""
     if isinstance(value, int):
         return abs(value) <= _SAFE_INTEGER_MAX
-    if isinstance(value, float):  # The tool writes floats in this range as integers with different digits.
+    if isinstance(value, float):  # Such a tool prints large floats as inexact integers.
         return math.isfinite(value) and not _SAFE_INTEGER_MAX < abs(value) < 1e21
     if isinstance(value, list):
         return all(map(_is_portable_json, value))
@@ -44,9 +45,10 @@ def _is_portable_json(value: Any) -> bool:
 
 
 def _keeps_form(value: Any) -> bool:
-    """Whether a tool such as jq also keeps the exact form of a value that passes ``_is_portable_json``. Such
-    tools write ``1.0`` as ``1``, and JavaScript moves all-digit keys to the front. Scripts need to read these
-    ordinary values, so they stay in the field ``value``, and the field ``exact`` repeats their encoding."""
+    """Whether a tool such as jq preserves the exact form of a value that passes ``_is_portable_json``. Such
+    tools write ``1.0`` as ``1``, and JavaScript moves all-digit keys to the front. A value that fails this
+    test is still exported in the field ``value``, so that scripts can read it. The extra field ``exact`` then
+    holds its original encoding."""
     if isinstance(value, dict):
         has_index = len(value) > 1 and any(key.isdigit() for key in value)
         return not has_index and all(map(_keeps_form, value.values()))
@@ -57,7 +59,8 @@ def _keeps_form(value: Any) -> bool:
 
 def encode_line(line: Line) -> str:
     """Encodes a line as JSON in pure ASCII, which survives any shell's redirection. Large integers become
-    strings, so keys and values of arbitrary type must come from :func:`key_field` and :func:`value_field`."""
+    strings. That would change the type of a user's key or value, so convert those with :func:`key_field` and
+    :func:`value_field` first."""
     return _encode({name: _quote_large_ints(field) for name, field in line.items()})
 
 
@@ -129,7 +132,8 @@ class Fields:
         return name in self._remaining or f"{name}_base64" in self._remaining
 
     def take(self, name: str, kind: type | None = None, default: Any = _REQUIRED) -> Any:
-        """Takes a field of the type ``kind``, or of any type. An integer may be a text of digits."""
+        """Removes the field ``name`` and returns its value. If ``kind`` is given, the value must have that
+        type. An integer may also be written as a string of digits."""
         if name not in self._remaining:
             if default is _REQUIRED:
                 raise ValueError(f'the field "{name}" is missing')
@@ -177,7 +181,8 @@ class Fields:
         return str(self.take(name, str)).encode()
 
     def finish(self) -> None:
-        """Raises ValueError if a field was not taken: ignoring a misspelt field would lose data."""
+        """Raises ValueError if the line has a field that was never read. Ignoring a misspelt field would lose
+        data."""
         if self._remaining:
             raise ValueError(f"the field {json.dumps(next(iter(self._remaining))):.60} does not belong here")
 

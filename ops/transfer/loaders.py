@@ -1,6 +1,6 @@
 """Converts the exported lines of each primitive type into the commands that restore them. Does no I/O.
 
-Every command may be repeated, except those that append to a queue, a list or a log.
+All these commands are idempotent, except those that append to a queue, a list or a log.
 """
 
 from __future__ import annotations
@@ -50,13 +50,14 @@ class Write(NamedTuple):
 
 
 class Entry(NamedTuple):
-    """The commands for one line, in order."""
+    """The commands that restore one line of the export, in the order in which to send them."""
 
     writes: list[Write]
     key: bytes = b""
     """The key that selects the partition."""
     lease: tuple[int, int] | None = None
-    """Only for a key space (kv or etcd): the id of the exported lease, and its time to live in ms."""
+    """The exported lease of the entry, as (id, time to live in ms). Only entries of a key space (kv or etcd)
+    can have one."""
 
 
 @dataclass
@@ -73,7 +74,8 @@ class Plan:
     entries: int = 0
     before: list[Write] = field(default_factory=list)
     after: list[Write] = field(default_factory=list)
-    """Commands for each partition, before and after the entries."""
+    """The commands to send to each partition after the entries. ``before`` has those to send ahead of the
+    entries."""
 
 
 def parse_plan(fields: Fields) -> Plan:
@@ -163,7 +165,7 @@ def _load_tree(plan: Plan, fields: Fields) -> Entry:
     path, value = encode_key("\0".join([*fields.take("path", list), ""])), fields.value()
     if not tree.is_path(path):
         raise ValueError('"path" is not a list of names, such as ["config", "db"]')
-    # A child may be loaded first, and create this node without its value.
+    # The node may already exist without a value, if one of its children was loaded first. So also send a SET.
     create = Write(tree.Op.CREATE, [path, tree.Flag.RECURSIVE], value)
     return Entry([create, Write(tree.Op.SET, [path, 0, 0], value)])
 

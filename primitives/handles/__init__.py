@@ -1,4 +1,4 @@
-"""Code that the handles of all types share. It runs in the client, and imports no type.
+"""Code that the handles of all types share. It runs in the client, and imports no specific primitive type.
 
 Start with ``handle.py``: the base class of handles, and the port through which they reach the cluster.
 
@@ -9,6 +9,6 @@ Start with ``handle.py``: the base class of handles, and the port through which 
   the safety argument
 - ``blocks.py``, ``callers.py``: ``async with`` blocks, and which task or thread entered them
 - ``watch.py``, ``watching.py``: events, and the watches that deliver them
-- ``items.py``, ``keeping.py``, ``lasting.py``: iterators and blocks that run for a program's life
+- ``items.py``, ``keeping.py``, ``lasting.py``: long-running iterators and blocks
 - ``steps.py``, ``gathering.py``: how a handle's method becomes a step of a transaction
 """

@@ -1,9 +1,9 @@
-"""Building blocks for ``async with`` blocks that may be exited by a different task than entered them.
+"""Helpers for ``async with`` blocks that one task enters and another task may exit.
 
-Cancel scopes and task groups belong to the task that entered them, and must end in order. That holds for a
-statement in a coroutine. It does not hold for a block in an async generator or on an exit stack. Cancelling
-such a block needs the interpreter internals in ``primitives/runtime/``, so the block is refused if their
-self-check fails.
+A cancel scope or task group must be exited by the task that entered it, and in reverse order. A plain ``async
+with`` statement in a coroutine guarantees that. A block in an async generator or on an exit stack does not.
+To cancel such a block, this module needs interpreter internals, which ``primitives/runtime/`` accesses. If
+the self-check of that code fails, entering the block raises an error.
 """
 
 from __future__ import annotations
@@ -42,21 +42,23 @@ T = TypeVar("T")
 
 _PAUSE_FIRST_S: Final = 0.001
 _PAUSE_MAX_S: Final = 0.05
-"""A block that is still open after its cancellation is checked again, after pauses that double up to this
-maximum."""
+"""The longest pause between checks of a block that was cancelled but is still open. The pauses double until
+they reach this value."""
 
 _tasks: Final[set[object]] = set()
-"""Strong references to the background tasks on asyncio, which itself keeps only weak ones."""
+"""Strong references to the running background tasks under asyncio. They are needed because asyncio keeps only
+weak references to tasks."""
 
 
 class BackgroundTask(InterruptProtected):
-    """Runs a function in a task that belongs to no other task. The function must not raise."""
+    """Runs a function in a detached task, outside any nursery or task group. The function must not raise."""
 
     __slots__ = ("_ended", "_function", "_is_cancelled", "_scope")
 
     def __init__(self, function: Callable[[], Awaitable[None]]) -> None:
         self._function: Callable[[], Awaitable[None]] | None = function
-        """Set to None once the task runs, so that a finished task keeps nothing alive."""
+        """The function to run. It is set to None when the task starts, so that a finished task keeps nothing
+        alive."""
         self._scope: anyio.CancelScope | None = None
         self._ended: anyio.Event | None = None
         self._is_cancelled = False
@@ -103,8 +105,9 @@ class BackgroundTask(InterruptProtected):
 
 
 class TaskKeeper:
-    """Holds a reference to the current asyncio task until it ends or leaves its block. Otherwise the garbage
-    collector could exit the block inside an arbitrary task, where it could not wait for the release."""
+    """Keeps the current asyncio task alive until the task ends or leaves its ``async with`` block. Otherwise
+    the garbage collector could destroy the task, and so exit the block from inside some other task. That exit
+    could not wait for the block's lock to be released."""
 
     __slots__ = ("_task",)
 
@@ -136,11 +139,11 @@ class BlockScope(Protocol):
 
 
 def block_scope(port: ClientPort | None = None, held: object = None) -> BlockScope:
-    """Returns a cancel scope for the block whose ``__aenter__`` is running. ``held`` is the grant that the
-    block holds through the client ``port``; both are used for warnings.
+    """Returns a cancel scope for the ``async with`` block that is being entered. ``port`` is the client, and
+    ``held`` is the grant, such as a lock, that the block holds. Both are used only for warnings.
 
-    Under asyncio the result is never an anyio scope, which would also cancel each wait of the block's
-    cleanup. Raises UnsupportedRuntime if nothing could cancel the block."""
+    Under asyncio, the result is not an anyio scope, because that would also cancel every ``await`` in the
+    block's cleanup code. Raises UnsupportedRuntime if nothing could cancel the block."""
     origin = origin_of_block(reads_bytecode=passes_check(check_frames))
     if origin.stays_in_task:
         return statement_scope(port, held)
@@ -201,10 +204,12 @@ class _AsyncioScope:
 
 
 class _AnyTaskScope:
-    """A scope that any task may leave, in any order. It touches no task until it is cancelled.
+    """A cancel scope that any task may exit, in any order. It has no effect on any task until it is
+    cancelled.
 
-    On cancellation, it cancels the task that entered it. For a block in a generator, it cancels the task that
-    waits inside the generator, and never a consumer of the generator that is busy elsewhere."""
+    On cancellation, it cancels the task that entered it. If the block is in a generator, it cancels whichever
+    task is currently waiting inside the generator. It never cancels a consumer that is busy outside the
+    generator."""
 
     __slots__ = (
         "_canceller",
@@ -230,11 +235,12 @@ class _AnyTaskScope:
         self._held = held
         self._generator: Final = generator
         self._task = ref(cancellers[0][0])
-        """Weak, because the error of a task that has ended may keep the generator from being closed."""
+        """The task to cancel. The reference is weak, because a finished task's exception could otherwise keep
+        the generator from being closed."""
         self._canceller: Canceller = cancellers[0][1]
         self._outer: Final = [(ref(task), canceller) for task, canceller in cancellers[1:]]
-        """The tasks that wait for the entering task in ``asyncio.wait_for``. If that task ends first, the
-        next of them takes over the block."""
+        """The tasks that wait, through ``asyncio.wait_for``, for the task that entered the block. If that
+        task ends while the block is open, the next task in this list becomes the one to cancel."""
         self._delivery_task: BackgroundTask | None = None
         self._is_open = False
         self._is_retry_scheduled = False
@@ -327,8 +333,8 @@ def shielded_timeout(seconds: float) -> anyio.CancelScope:
 
 
 def wrap_for_any_task(manager: AbstractAsyncContextManager[T]) -> AbstractAsyncContextManager[T]:
-    """Wraps ``manager`` so that any task may exit it. The manager opens a nursery under trio and must
-    suppress no error. Call this from the ``__aenter__`` of the block."""
+    """Wraps ``manager`` so that any task may exit it. Use this for a manager that opens a nursery under trio.
+    The manager must not suppress errors. Call this function from the block's ``__aenter__``."""
     if running_trio() is None:
         return manager
     origin = origin_of_block(reads_bytecode=passes_check(check_frames))
@@ -339,8 +345,8 @@ def wrap_for_any_task(manager: AbstractAsyncContextManager[T]) -> AbstractAsyncC
 
 
 class _NoScope:
-    """A scope that cancels nothing. This is safe for the block of a client or node, because their calls raise
-    errors after a failure."""
+    """A scope that cancels nothing. That is safe for the ``async with`` block of a client or a node: after a
+    failure, all their calls raise, so the block ends anyway."""
 
     def cancel(self) -> None:
         """Does nothing. The failure is raised when the block ends."""
@@ -353,8 +359,8 @@ class _NoScope:
 
 
 class _HostedManager(InterruptProtected, Generic[T]):
-    """Runs a context manager in a background task, which stays inside it for as long as the program's block
-    lasts."""
+    """Enters and exits a context manager in a background task. That task stays inside the manager until the
+    program's own ``async with`` block ends."""
 
     def __init__(self, manager: AbstractAsyncContextManager[T], scope: BlockScope) -> None:
         self._manager: Final = manager
@@ -364,9 +370,9 @@ class _HostedManager(InterruptProtected, Generic[T]):
         self._leaving: Final = anyio.Event()
         self._values: Final[list[T]] = []
         self._block_error: Exception | None = None
-        """The error of the program's block."""
+        """The exception that the program's ``async with`` block raised, if any."""
         self._failure: Exception | None = None
-        """The error of the manager."""
+        """The exception that the wrapped manager raised, if any."""
 
     async def _run(self) -> None:
         try:

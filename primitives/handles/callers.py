@@ -2,8 +2,8 @@
 
 Python does not tell ``__exit__`` which ``__enter__`` it belongs to, and the two may run in different tasks or
 threads. But a ``with`` statement makes both calls from one frame, so that frame identifies its block. For
-wrappers and explicit calls, the optional stack inspection in ``runtime/frames.py`` gives more detail. Without
-it, an exit that matches several blocks is refused.
+wrappers and explicit calls, the optional stack inspection in ``runtime/frames.py`` gives more detail. If that
+inspection is unavailable, an exit that matches several open blocks raises RuntimeError.
 """
 
 from __future__ import annotations
@@ -38,9 +38,9 @@ def _current_trio_token() -> object:
 
 
 class LoopVar(Generic[T]):
-    """A context variable that reads as None outside the trio run that set it. A callback that wakes the
-    program's own event loop passes its context to all tasks there, and those tasks do not act for a blocking
-    client."""
+    """A context variable that is visible only in the trio run that set it, and reads as None elsewhere. A
+    plain ContextVar could leak from a blocking client's thread into the program's own event loop, because a
+    callback that wakes that loop passes its context on to the tasks there."""
 
     __slots__ = ("_variable",)
 
@@ -62,27 +62,28 @@ class LoopVar(Generic[T]):
 
 
 CALLER: Final[LoopVar[object]] = LoopVar("quorate caller")
-"""The thread on whose behalf a task of a blocking client makes a call. None if the task acts for itself."""
+"""For a task that runs a blocking client's call: the thread that made the call. None in any other task."""
 GIVE_UP: Final[LoopVar[Callable[[], object]]] = LoopVar("quorate give up")
-"""A callback that aborts the current call of a blocking client. Set if the caller does not want to wait for
-other clients."""
+"""A callback that aborts the current call of a blocking client. It is set only if the caller does not want to
+wait for other clients, for example for a lock."""
 WAITERS: Final[LoopVar[set[Any]]] = LoopVar("quorate waiters")
-"""The blocking calls that wait for the current task. If the task's requests hang, ``call_timeout`` ends these
-calls."""
+"""The calls of a blocking client that are waiting for the current task. If the task's requests hang,
+``call_timeout`` ends these calls."""
 
 
 def give_up_if_nonblocking() -> None:
-    """Aborts the current call if its caller does not want to wait. Call this before a wait that only another
-    client can end."""
+    """Aborts the current call if its caller does not want to wait. Call this before you wait for another
+    client, for example for it to release a lock."""
     give_up = GIVE_UP.get()
     if give_up is not None:
         give_up()
 
 
 def current_callers() -> list[object]:
-    """Returns the calling task or thread, followed by the tasks on whose behalf it calls.
+    """Returns the calling task or thread. If a task is calling on behalf of other tasks, the list continues
+    with those.
 
-    On Python 3.11, ``asyncio.wait_for`` makes a call in a new task. Later versions use the caller's task."""
+    That happens on Python 3.11, where ``asyncio.wait_for`` runs its awaitable in a new task."""
     caller = CALLER.get()
     if caller is not None:
         return [caller]
@@ -101,6 +102,8 @@ def _can_inspect_frames() -> bool:
 
 
 def _find_anchor(frame: FrameType) -> object:
+    """Returns the frame or exit stack that is responsible for the block that ``frame`` enters or exits, or
+    None if it is unknown."""
     return (
         find_anchor(frame)
         if _can_inspect_frames()
@@ -126,23 +129,24 @@ class Entry(Generic[T]):
 
 
 class OpenBlocks(Generic[T]):
-    """The open blocks of a handle that tasks or threads share, each with what it holds.
+    """Tracks the open ``with`` blocks of one handle, and what each block holds. Several tasks or threads may
+    share the handle.
 
-    It has no lock, because the garbage collector may leave a block at any moment. Each change is a single
-    atomic operation."""
+    This class uses no lock, because the garbage collector may exit a block at any moment and would deadlock.
+    Each change is a single atomic operation."""
 
     __slots__ = ("_anchored", "_is_over", "_open")
 
     def __init__(self, is_over: Callable[[T], bool] | None = None) -> None:
-        """``is_over`` returns whether a grant is lost or released. Pass it only for blocks that are never
-        cancelled, whose remaining grants are interchangeable. Without it, an exit that matches several blocks
-        is refused."""
+        """``is_over`` is a function that returns whether a grant is lost or released. If it is given, an exit
+        that matches several blocks may pick any of them. So pass it only if the blocks are never cancelled,
+        and their grants are interchangeable. Without it, such an exit raises RuntimeError."""
         self._is_over: Final = is_over
         self._open: Final[dict[Entry[T], bool]] = {}
         """The open blocks, oldest first, as an ordered set."""
         self._anchored: Final[dict[int, list[Entry[T]]]] = {}
-        """The open blocks that have an anchor (the frame or exit stack that will leave them), by the anchor's
-        id."""
+        """The open blocks, indexed by the ``id()`` of their anchor. A block's anchor is the frame or exit
+        stack that will exit the block. Blocks without a known anchor are not in this index."""
 
     def add(self, entry: Entry[T], held: T) -> None:
         """Records that a block has begun."""
@@ -170,7 +174,8 @@ class OpenBlocks(Generic[T]):
         return None
 
     def leave(self, frame: FrameType, caller: object) -> T:
-        """Forgets the block that ``frame`` leaves in the task or thread ``caller``. Returns what it holds."""
+        """Finds and removes the block that is being exited from ``frame``, in the task or thread ``caller``.
+        Returns what the block holds."""
         if (held := self.leave_sole(frame)) is not None:
             return held
         while True:
@@ -179,8 +184,9 @@ class OpenBlocks(Generic[T]):
                 return entry.held
 
     def _find(self, frame: FrameType, caller: object) -> Entry[T]:
-        """Finds the block that ``frame`` exits: the newest one with the same anchor, the same wrapping
-        object, or the same caller."""
+        """Finds the open block that ``frame`` is exiting. Prefers the newest block that the same frame or
+        exit stack entered. Failing that, it matches by the wrapper object, and then by the calling task or
+        thread."""
         anchor = _find_anchor(frame)
         anchored = [entry for entry in self._anchored.get(id(anchor), [])[:] if entry in self._open]
         if anchored and anchor is frame:
@@ -201,10 +207,11 @@ class OpenBlocks(Generic[T]):
         if anchored and all(entry.anchor is not None for entry in owned):
             return anchored[-1]
         if owner is None and (ended_entry := self._find_first_ended(owned)) is not None:
-            return ended_entry  # A pool's thread does not show which job is exiting.
+            return ended_entry  # In a thread pool, the thread does not identify the job.
         if owned and owner is not None:
             entries = owned
-        # A statement, generator or exit stack that is not on this call's stack will exit its own block later.
+        # Prefer blocks whose frame or exit stack is on the current call stack. Any other statement, generator
+        # or exit stack will exit its own block later.
         running_frame_ids = {id(None), *map(id, iter_callers(frame))}
         on_stack = [entry for entry in entries if id(entry.anchor) in running_frame_ids]
         explicit_entries = [entry for entry in entries if not entry.is_statement]

@@ -1,4 +1,5 @@
-"""Copies arguments that the client encodes later, when the program may already have changed them."""
+"""Copies the arguments of a call that the client will encode later. Without a copy, the program could change
+them before they are encoded."""
 
 from __future__ import annotations
 
@@ -16,8 +17,8 @@ _NEVER_COPIED: Final = (Iterator, Position, ReadLevel, InterruptProtected)
 
 
 def copy_argument(argument: Any) -> Any:
-    """Returns a deep copy that later changes of the argument do not affect. Objects that are not data are
-    returned uncopied, for the call to use or reject."""
+    """Returns a deep copy of an argument, so that later changes to the argument do not affect the call.
+    Objects that are not data, such as functions and iterators, are returned unchanged."""
     try:
         return _copy_value(argument)
     except RecursionError:  # The value is nested too deeply to be stored anyway.
@@ -50,8 +51,8 @@ def _copy_value(original: Any) -> Any:
 
 
 def _copy_by_parts(original: Any) -> Any:
-    """Copies an object that ``deepcopy`` rejects, such as a dict view, or a record that has a lock or a
-    connection besides its fields."""
+    """Copies an object that ``deepcopy`` rejects, by copying its items or fields. Examples are a dict view,
+    and a record that also holds a lock or a connection."""
     from quorate.primitives.wire.typed_codec import map_fields  # Imported late because it loads msgspec.
 
     if (record := map_fields(original, _copy_value)) is not None:

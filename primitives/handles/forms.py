@@ -1,9 +1,11 @@
-"""Calls compare values, not bytes. Each call that compares, finds or removes by value uses this module.
+"""Lets calls compare values by equality, although the cluster compares only bytes. Every call that compares,
+finds or removes by value uses this module.
 
-One value has many stored *forms*. Its dicts may have another order, an older class may have left out a field,
-and another language may have written it. Only the client knows the type, so state machines compare bytes. If
-the bytes do not match, the call therefore reads the candidates, finds an equal value, and retries with that
-value's stored bytes. The cluster still decides, so the call stays atomic.
+One value can have many encodings, called *forms*. For example, its dict keys may be in another order, an
+older class may have left out a field, or a client in another language may have written it. Only the client
+knows the type, so state machines compare bytes. If the bytes do not match, the call therefore reads the
+candidates, finds an equal value, and retries with that value's stored bytes. The cluster still makes the
+final comparison, so the call stays atomic.
 """
 
 from __future__ import annotations
@@ -24,7 +26,8 @@ class SoughtValue:
     __slots__ = ("_codec", "_matches", "_value", "encoded")
 
     def __init__(self, codec: Codec, value: Any, *, normal: bool = False) -> None:
-        """``normal`` selects ``Codec.encode_normal`` to encode the value. Raises TypeError or TooLarge."""
+        """If ``normal`` is true, encodes the value with ``Codec.encode_normal``. Raises TypeError or
+        TooLarge."""
         self._codec: Final = codec
         self._value: Final = value
         self._matches: Callable[[bytes], bool] | None = None
@@ -33,7 +36,7 @@ class SoughtValue:
 
     @property
     def has_forms(self) -> bool:
-        """Whether the value may be stored as other bytes than ``encoded``."""
+        """Whether the value could be stored in an encoding that differs from ``encoded``."""
         return self._codec.has_other_encodings(self._value)
 
     def matches(self, stored: bytes) -> bool:
@@ -60,7 +63,7 @@ class SoughtValue:
             return None if stored is None else request(stored)
 
         step = port.gathering.step
-        if step is not None:  # In a transaction, the whole transaction is retried instead.
+        if step is not None:  # A transaction is retried as a whole, so register the correction.
             step.correct_with(correct_request)
         next_request: Request | None = request(self.encoded)
         while next_request is not None:

@@ -1,8 +1,8 @@
-"""The hooks by which handles and ports take part in transactions.
+"""The hooks through which a handle's methods become steps of a transaction.
 
-A transaction runs the ordinary methods of handles, each up to its first request. Meanwhile the port sends
-nothing, and passes the request to the step that is being gathered. A method that would need a second command
-declares that through one of the functions here, before it sends its first command.
+To collect (gather) its steps, a transaction runs each handle method until the method makes its first request.
+The client's port does not send that request, but passes it to the transaction. If a method would need a
+second command, it must say so before its first command, through one of the functions here.
 """
 
 from __future__ import annotations
@@ -35,7 +35,8 @@ class GatheredStep(Protocol):
 
     @property
     def may_branch(self) -> bool:
-        """Whether the step's primitive has partitions, and the transaction may use several of them."""
+        """Whether the step may be split into one step for each partition. That requires a partitioned
+        primitive, and a transaction that may span several partitions."""
 
     def branch(
         self, keys: Sequence[bytes] | None, call: Callable[[int, list[int]], Awaitable[T]]
@@ -44,24 +45,26 @@ class GatheredStep(Protocol):
         partition if ``keys`` is None. ``call`` gets the partition and the indexes of its keys."""
 
     def call_outside(self, call: Callable[[], Awaitable[T]]) -> Awaitable[T]:
-        """Makes a call that is no part of the transaction."""
+        """Makes a call outside the transaction."""
 
     def correct_with(self, correction: Callable[[bytes | None], Awaitable[Request | None]]) -> None:
-        """Registers a retry hook. If the step's command fails its condition, the transaction is resent with
-        the request that ``correction`` returns, unless it returns None. ``correction`` gets the value that
-        earlier steps write, if any."""
+        """Registers a hook that can retry the step. If the step's condition fails, ``correction`` is called,
+        and the transaction is resent with the request that it returns. If it returns None, there is no retry.
+        Its argument is the value that earlier steps of the transaction write, or None."""
 
     def expect(self, op: int, args: list[Any]) -> None:
-        """Announces a query that may follow the method's first query. The transaction includes it if there is
-        room. Other queries run after the transaction: see ``late_reads.py``."""
+        """Announces a further query that the method may make after its first one. The transaction includes
+        that query if there is room. Any query that is not included runs after the transaction; see
+        ``late_reads.py``."""
 
     def depend_on(self, matters: Callable[[StreamEvent], bool]) -> None:
-        """Declares which key changes affect the method's result. By default, all do."""
+        """Declares which changes affect the method's result: those for which ``matters`` returns true. By
+        default, all changes do."""
 
     def former_values(self, keys: Sequence[bytes]) -> Awaitable[dict[int, bytes | None]] | None:
-        """Returns the values that ``keys`` had in the transaction, by index, for the keys that have changed
-        since; see ``many.fetch_previous_values``. Returns None if the transaction itself has read all
-        keys."""
+        """Looks up which of ``keys`` have changed since the transaction, and returns the values that they had
+        at the time of the transaction. The result is keyed by index in ``keys``; see
+        ``many.fetch_previous_values``. Returns None if the transaction itself has read all keys."""
 
     def refusal_error(self, reason: str) -> Exception:
         """Returns the error to raise for a method that cannot be a step."""
@@ -71,8 +74,8 @@ class GatheredStep(Protocol):
 
 
 class Gathering:
-    """Says whether a port's requests go to a transaction's step or to the cluster. It changes only between
-    two awaits of the client's event loop."""
+    """The switch that routes a port's requests either to a transaction's step or to the cluster. It changes
+    only in synchronous code on the client's event loop."""
 
     __slots__ = ("step",)
 
@@ -86,7 +89,7 @@ class GatheringPort(Protocol):
 
     @property
     def gathering(self) -> Gathering:
-        """Says whether the port's requests go to a transaction's step or to the cluster."""
+        """The switch that routes the port's requests either to a transaction's step or to the cluster."""
 
 
 def refuse_in_transaction(port: GatheringPort, reason: str) -> None:
@@ -97,14 +100,15 @@ def refuse_in_transaction(port: GatheringPort, reason: str) -> None:
 
 
 def check_fits_in_step(port: GatheringPort, fitting: int, total: int) -> None:
-    """Raises TooLarge if the calling method is a step of a transaction, and one command has room for only
-    ``fitting`` of its items."""
+    """Raises TooLarge if the calling method is a step of a transaction and its items do not fit into one
+    command. ``fitting`` is the number of items that fit, out of ``total``."""
     if fitting < total and port.gathering.step is not None:
         raise TooLarge(f"one step of a transaction has room for {fitting} of these {total} items: split it")
 
 
 def call_outside_transaction(port: GatheringPort, call: Callable[[], Awaitable[T]]) -> Awaitable[T]:
-    """Runs ``call``, which either reads to prepare a conditional command, or waits for the rest of a
-    command's work. In a transaction, the call runs before all steps or after them."""
+    """Runs ``call`` as an ordinary call, even if the calling method is a step of a transaction. It then runs
+    before or after the whole transaction. Use it for a read that prepares a conditional command, or to wait
+    for work that a command has started."""
     step = port.gathering.step
     return call() if step is None else step.call_outside(call)

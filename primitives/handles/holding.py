@@ -1,20 +1,21 @@
 """The base of locks, permits, leaderships and tasks: grants that a client holds under a lease.
 
-A holder learns of a lost lease before another client gets the grant, and needs no message for that. Both
-sides count the session timeout, and the client starts earlier and stops sooner:
+A holder always knows that its lease is lost before another client gets the grant, even if it receives no
+message. The client and the leader each run a timer for the session timeout, and the client's timer expires
+first:
 
 1. The client counts from when it *sent* the last keepalive that was confirmed, less a margin for clock drift
    (``router/session/leasing/leases.py``). At that deadline ``lost`` is true, and the block is cancelled.
-2. The leader counts from when that keepalive *arrived*. It confirms one only after proving that it still
-   leads, and a new leader restarts all leases (``shards/replica/group/leases.py``).
+2. The leader counts from when that keepalive *arrived*. It confirms a keepalive only after proving that it
+   still leads, and a new leader restarts all leases (``shards/replica/group/leases.py``).
 3. At its own deadline, the leader logs the session's end. Only that entry frees the grant
    (``host/clients/sessions.py``).
 
-The order also holds when the slot moves (``host/moving/moves.py``), when an administrator ends the session
+This order also holds when the slot moves (``host/moving/moves.py``), when an administrator ends the session
 (``host/clients/sessions.py``), and when the primitive is deleted (``host/partitions/draining.py``).
 
-The trap: a process can be paused between a check and its next action. Only fencing covers that gap: the
-token outside the cluster, and :meth:`Fence.check` in a transaction.
+Beware that a process can be paused between checking its grant and acting on it. Only fencing covers that gap.
+Use the fencing token for resources outside the cluster, and :meth:`Fence.check` in a transaction.
 """
 
 from __future__ import annotations
@@ -39,21 +40,22 @@ from quorate.primitives.wire.records import Answer
 from quorate.primitives.wire.together import split_name
 
 RELEASE_SECONDS: Final = 1.0
-"""How long leaving a cancelled block may wait for the release."""
+"""The longest time that the exit of a cancelled ``async with`` block waits for the grant's release."""
 
 RELEASED: Final = "released"
 """The state after a release."""
 
 
 class BoundEntries(dict[bytes, tuple[Lease, int]]):
-    """Maps the key of each entry that a handle bound to the session to the lease that is kept alive for it,
-    and the revision of that write. Tasks may get their answers in any order, so revisions order the
-    writes."""
+    """Tracks the entries that a handle has bound to the session. Maps each entry's key to (lease, revision).
+    The lease is kept alive for the entry, and the revision is that of the write that bound it. The revision
+    is needed to order the writes, because tasks may get their answers in any order."""
 
     __slots__ = ()
 
     def keep(self, key: bytes, lease: Lease, revision: int) -> None:
-        """Keeps the lease for an entry that was bound at ``revision``."""
+        """Records an entry that was bound to the session at ``revision``, and keeps ``lease`` alive for
+        it."""
         lease.hold()
         previous = self.get(key)
         if previous is not None:
@@ -62,8 +64,8 @@ class BoundEntries(dict[bytes, tuple[Lease, int]]):
         self[key] = lease, revision
 
     def drop(self, key: bytes, revision: int) -> None:
-        """Releases the lease of an entry that was removed or set again, unless it was bound after
-        ``revision``."""
+        """Stops keeping the lease alive for an entry that was removed or overwritten at ``revision``. Does
+        nothing if the entry was bound again after that revision."""
         binding = self.get(key)
         if binding is not None and binding[1] <= revision:
             del self[key]
@@ -71,13 +73,14 @@ class BoundEntries(dict[bytes, tuple[Lease, int]]):
 
 
 class Interrupted(Exception):
-    """Ends a block on behalf of another thread, whose own block was left by Ctrl-C or the program's exit. It
-    does not mean that the block's work failed."""
+    """Raised in a grant's async block when a blocking thread's ``with`` block was left by Ctrl-C or by the
+    program's exit. It does not mean that the block's work failed."""
 
 
 def has_failed(error: BaseException) -> bool:
     """Whether ``error`` means that a block's work failed, as opposed to being stopped."""
-    # For example from argparse. By convention, 128 plus a signal number means a stop.
+    # SystemExit comes from argparse, for example. By convention, the exit code 128 plus a signal number means
+    # "stopped", not "failed".
     if isinstance(error, SystemExit):
         code: object = getattr(error, "code", None)  # It may have any type, unlike in Python's stubs.
         return code is not None and not (isinstance(code, int) and (code == 0 or 128 < code <= 192))
@@ -85,7 +88,7 @@ def has_failed(error: BaseException) -> bool:
 
 
 class _BlockGuard:
-    """Cancels a block when a lease is lost, except while a release is in progress or done."""
+    """Cancels a block when its lease is lost. The guard is turned off as soon as a release begins."""
 
     __slots__ = ("_guard", "_is_entered", "_lease", "_scope")
 
@@ -144,13 +147,13 @@ class Held(InterruptProtected):
         self._lease: Final = lease
         self._released = False
         self._holds_lease = True
-        """Whether this object has yet to release the lease."""
+        """True until this object has released its hold on the lease."""
         lease.hold()
         self._scope: BlockScope | None = None
         """The scope that cancels the grant's block. None until the block is entered."""
         self._reason: Exception | None = None
-        """The error for which the grant's block was cancelled. None if it was not, or if a lost lease
-        cancelled it."""
+        """The error to raise because the grant's block was cancelled. None if the block was not cancelled, or
+        if it was cancelled because the lease was lost."""
         self._guard: _BlockGuard | None = None
         """The guard that cancels the block if the lease is lost. None while no block runs."""
         self.token: Final = token
@@ -172,22 +175,22 @@ class Held(InterruptProtected):
         """Returns the seconds for which the grant is certainly still held, even if the cluster cannot be
         reached; 0 if it is lost or released.
 
-        No other client gets it before that time has passed, even if the holder learns of a loss earlier.
-        The holder gives it up sooner only when it releases the grant, leaves the block, or closes its
-        client.
+        No other client gets the grant before that time has passed, even if the holder learns of a loss
+        earlier. The grant ends sooner only when the holder itself gives it up, that is, when it releases the
+        grant, leaves the block, or closes its client.
 
-        This holds when the holder dies, is paused or is partitioned; when nodes fail, leaders change or
-        slots move; and when the holder's credentials end. A full disk, a quota, ``clear`` of a map and
-        ``resize`` of a semaphore end no grant. From feature level 8 on, it also holds when an administrator
-        ends the session or revokes a right, and when the primitive or its namespace is deleted. Below level
-        8, a deleted name is free at once, and the lock of an ended session as soon as its client writes
-        again.
+        This guarantee holds when the holder dies, is paused or is partitioned; when nodes fail, leaders
+        change or slots move; and when the holder's credentials end. A full disk, a quota, ``clear`` of a map
+        and ``resize`` of a semaphore end no grant. From feature level 8 on, it also holds when an
+        administrator ends the session or revokes a right, and when the primitive or its namespace is deleted.
+        Below level 8, a deleted name is free at once. The lock of an ended session is then free as soon as
+        that session's client writes again.
 
-        It does not hold in these cases:
+        The guarantee does not hold in these cases:
 
         - The holder's clock stops, or runs more than 2 % slower than the nodes' clocks. Setting the wall
-          clock ends no lease, except in Java on other systems than Linux: there a forward step looks like a
-          suspend, and one that is longer than the remaining time ends the grant.
+          clock ends no lease, except for Java clients on systems other than Linux. There, a forward jump of
+          the clock looks like a suspend, and ends the grant if it exceeds the remaining time.
         - The cluster is restored from a backup, or recovered after a lost quorum. The new cluster frees
           everything, and may not know the holder.
         - ``anoint``, ``demote`` or ``evict`` deposes a leader. The next one leads at once. A block raises
@@ -195,10 +198,10 @@ class Held(InterruptProtected):
         - A client revokes a lease of a key space, or deletes the key space. The entries are removed at
           once. Leases with a time to live, and those of etcd, promise nothing: they never expire early, but
           any client with the right to write can revoke them.
-        - The holder runs a client release from before level 8, and the map of its locked key, or its group,
-          is deleted. That deletion waits for at most two of its session timeouts. Such a client is not
-          notified of any deletion, unless it leads an election, and keeps a deleted lock until it releases
-          or deletes it.
+        - The holder's client is from a release before level 8, and a map in which it has locked a key, or a
+          group that it has joined, is deleted. That deletion waits for at most two of the client's session
+          timeouts. Such a client is not notified of any deletion, unless it leads an election. It keeps a
+          deleted lock until it releases or deletes the lock.
         """
         return 0.0 if self._released else self._lease.remaining()
 
@@ -236,8 +239,9 @@ class Held(InterruptProtected):
         self._released = True
 
     def leave_to_session(self) -> None:
-        """Abandons the grant, like :meth:`abandon`, but also keeps the lease held, so that a waiting deletion
-        does not proceed. Used when the client is closing.
+        """Abandons the grant, like :meth:`abandon`, but never releases this object's hold on the lease. A
+        pending deletion of the primitive therefore keeps waiting until the session ends. Used when the client
+        is closing.
 
         :meta private:
         """
@@ -254,7 +258,7 @@ class Held(InterruptProtected):
     async def _release_deleted(self) -> None:
         """Sends the release that a pending deletion is waiting for. The grant's state stays lost."""
         try:
-            # The client also releases the grant by itself, once the lease is released.
+            # Errors are harmless here: once the lease is released, the client releases the grant by itself.
             with suppress(QuorateError):
                 await self._send_release()
         finally:
@@ -289,15 +293,16 @@ class Held(InterruptProtected):
         raise NotImplementedError
 
     def _release_lease(self) -> None:
-        """Releases the lease, under which this object holds nothing any more. If :meth:`release` has failed,
+        """Releases this object's hold on the lease, which it no longer needs. If :meth:`release` has failed,
         the cluster releases the grant when the lease ends."""
         if self._holds_lease:
             self._holds_lease = False
             self._lease.release()
 
     async def _release_after_success(self) -> None:
-        """Releases the grant after its block succeeded, shielded from cancellation for ``RELEASE_SECONDS``.
-        The wait ends if the lease is lost, since the cluster then releases the grant anyway."""
+        """Releases the grant after its block has succeeded. The first ``RELEASE_SECONDS`` of the wait are
+        shielded from cancellation. The wait ends early if the lease is lost, because the cluster then
+        releases the grant anyway."""
         with shielded_timeout(RELEASE_SECONDS) as shield, Patience(True):
             await self.release()
         if shield.cancelled_caught:
@@ -317,8 +322,9 @@ class Held(InterruptProtected):
         return error
 
     def _note_error(self, error: BaseException) -> None:
-        """Called with the error that another thread's block raised, in that thread. The grant's own async
-        block sees only a stand-in error."""
+        """A hook for blocking clients. It receives the error that the user's ``with`` block raised, and runs
+        in the user's thread. The hook is needed because the grant's async block sees only a placeholder
+        error."""
 
     async def _release_after_error(self, error: BaseException) -> None:
         """Releases the grant while the block's ``error`` propagates. Errors of the release are suppressed, so
@@ -395,9 +401,9 @@ class Held(InterruptProtected):
             self._release_lease()
 
     async def _end_block_without_task(self, on_loss: Cancellable) -> None:
-        """Ends a block that no task has entered, and that had no error and no lost lease; otherwise like
-        ``__aexit__``. If the lease is lost, ``on_loss`` cancels the wait, since the cluster then releases the
-        grant anyway."""
+        """A shortcut for ``__aexit__`` that a blocking client uses for a block that no task has entered. Call
+        it only if the block raised no error and the lease is not lost. If the lease is lost while it waits
+        for the release, ``on_loss`` cancels the wait, because the cluster then releases the grant anyway."""
         if self._guard is not None:
             self._guard.stop()
         self._guard = self._scope = None
@@ -419,9 +425,9 @@ class Fence(Held):
     async def check(self) -> bool:
         """Asks the cluster whether the grant is still held. Returns False if it is lost or released.
 
-        Use it as a step of a transaction: the other steps then take effect only while it is held, however
-        long the program was paused. Checking first and writing afterwards leaves a gap. Needs feature level
-        13.
+        Use this method as a step of a transaction. The other steps then take effect only while the grant is
+        held, however long the program was paused. A separate check before a write is not safe, because the
+        grant may be lost in between. Needs feature level 13.
         """
         if self._released or self.lost:
             return False
@@ -450,8 +456,8 @@ H = TypeVar("H", bound=Held)
 
 
 def missing_attribute_error(lock: object, name: str) -> AttributeError:
-    """Returns the AttributeError for an attribute that a lock lacks. It adds a hint for ``release``, which
-    locks have in most other libraries."""
+    """Builds the AttributeError for an attribute that a lock does not have. For ``release``, the message adds
+    a hint, because locks in most other libraries do have that method."""
     text = f"{type(lock).__name__!r} object has no attribute {name!r}"
     if name == "release":
         text += ": release the grant that acquire() returned, or write a `with` block"
@@ -459,7 +465,8 @@ def missing_attribute_error(lock: object, name: str) -> AttributeError:
 
 
 class Acquirer(InterruptProtected, Generic[H]):
-    """Acquires locks, by calls or by ``async with lock as grant``."""
+    """The base class of locks. A lock is acquired with ``acquire`` or ``try_acquire``, or with ``async with
+    lock as grant``."""
 
     _ALLOWS_TASKLESS = False
 

@@ -1,4 +1,4 @@
-"""Iterators that tasks share, or that a program can end from outside of their loop."""
+"""Async iterators that several tasks can share, or that a program can stop from outside the loop."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ T = TypeVar("T")
 
 
 class TurnLock:
-    """A lock for the tasks that share an iterator: one of them at a time reads the next page. It needs an
-    event loop only while tasks wait for it."""
+    """A lock for the tasks that share an iterator, so that only one of them reads the next page. The lock
+    uses the event loop only if a task has to wait for it."""
 
     __slots__ = ("_ended", "_is_taken")
 
     def __init__(self) -> None:
         self._is_taken = False
         self._ended: anyio.Event | None = None
-        """Set when the current turn ends; None if no task is waiting."""
+        """The event that is set when the lock is released. None if no task is waiting."""
 
     async def __aenter__(self) -> None:
-        """Waits until no other task has its turn."""
+        """Waits until the lock is free, and takes it."""
         while self._is_taken:
             if self._ended is None:
                 self._ended = anyio.Event()
@@ -37,7 +37,7 @@ class TurnLock:
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        """Ends the turn."""
+        """Releases the lock."""
         self._is_taken = False
         if self._ended is not None:
             self._ended.set()
@@ -80,8 +80,8 @@ class Items(InterruptProtected, Generic[T]):
         """A scope for each call that waits for an item."""
 
     def close(self) -> None:
-        """Ends the iteration. A loop that waits for an item ends at once, and one that works on an item ends
-        after it."""
+        """Ends the iteration. If a loop is waiting for an item, it ends at once. If a loop is processing an
+        item, it ends after that item."""
         self._is_closed = True
         for scope in self._waiting:
             scope.cancel()

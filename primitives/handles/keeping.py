@@ -1,4 +1,5 @@
-"""``async with`` blocks whose value a background task maintains, through outages and lost sessions."""
+"""``async with`` blocks whose value is kept up to date by a background task, even across outages and lost
+sessions."""
 
 from __future__ import annotations
 
@@ -30,19 +31,21 @@ class MaintainedValue(Protocol):
     """The value of a :class:`MaintainedBlock` block."""
 
     async def _maintain(self, ready: anyio.Event) -> None:
-        """Makes one attempt to maintain the value, and runs until it raises. Sets ``ready`` once the block
-        may begin."""
+        """Keeps the value up to date until an error occurs; the caller then retries. Sets ``ready`` once the
+        value is usable, so that the block may begin."""
 
     def _on_end(self, error: Exception | None) -> None:
-        """Called when no further attempt follows, because of ``error`` or because the block has ended."""
+        """Called when the value is no longer maintained. ``error`` is the reason, or None if the block has
+        ended."""
 
 
 K = TypeVar("K", bound=MaintainedValue)
 
 
 class MaintainedBlock(Generic[K]):
-    """A context manager that maintains the value from ``make`` in the background while its block runs. An
-    error that no retry can fix ends the block."""
+    """A context manager that creates a value with ``make``, and keeps it up to date in the background while
+    the block runs. If an error occurs that retrying cannot fix, the block is cancelled and raises that
+    error."""
 
     def __init__(self, make: Callable[[], K]) -> None:
         self._make: Final = make
@@ -51,8 +54,8 @@ class MaintainedBlock(Generic[K]):
         self._error: Exception | None = None
 
     async def __aenter__(self) -> K:
-        """Waits until the value is ready, also through an outage: a web server stops all its workers if one
-        of them fails to start."""
+        """Waits until the value is ready. It keeps waiting during an outage instead of failing, because a web
+        server stops all its workers if one of them fails to start."""
         value, ready = self._make(), anyio.Event()
         self._error = None
         self._scope = block_scope()
@@ -91,8 +94,8 @@ class MaintainedBlock(Generic[K]):
 
 
 async def _attempt(value: MaintainedValue, ready: anyio.Event) -> None:
-    """Makes one attempt, and returns when the next one is due. Until the value is first ready, refusals such
-    as an exceeded quota are raised instead of retried."""
+    """Runs ``value._maintain`` once, and returns when it is time to retry. Raises errors that must not be
+    retried. Before the value is first ready, that includes refusals such as an exceeded quota."""
     try:
         await value._maintain(ready)
     except _INTERRUPTIONS:

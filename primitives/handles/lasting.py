@@ -1,7 +1,9 @@
-"""Lets loops that run for a program's lifetime survive every outage that their client survives.
+"""Support for long-running loops, which must wait through an outage instead of failing.
 
-A call fails if the cluster is silent for ``call_timeout``, or refuses a token whose file may still get a new
-one. A loop waits instead. ``PATIENCE`` tells the client which of the two a request or a watch belongs to.
+An ordinary call fails if the cluster does not answer within ``call_timeout``. It also fails if the cluster
+refuses the client's token, even though the token file may soon get a new token. A long-running loop keeps
+waiting in both cases. ``PATIENCE`` tells the client whether a request or a watch belongs to an ordinary call
+or to such a loop.
 """
 
 from __future__ import annotations
@@ -25,13 +27,14 @@ from quorate.primitives.errors import (
 T = TypeVar("T")
 
 PAUSE_SECONDS: Final = 1.0
-"""The pause before another attempt, after the cluster has refused one."""
+"""The pause before a retry, after the cluster has refused a request."""
 _TRANSIENT_ERRORS: Final = (DiskFull, QuotaExceeded, SessionClosing, Unavailable)
-"""Errors that go away by themselves. Their subclasses, such as ClientClosed, do not count."""
+"""Errors whose cause goes away by itself. Only these exact classes count, and not subclasses such as
+ClientClosed."""
 PATIENCE: Final[ContextVar[bool | None]] = ContextVar("quorate patience", default=None)
-"""Whether requests and watches wait through outages: True in a long-running loop, False in a single call that
-waits with a watch. With None, a request fails like a call, and the wait for a watch's next event continues
-like a loop."""
+"""Whether requests and watches wait through an outage instead of failing. It is True in a long-running loop.
+It is False in a single call that uses a watch to wait. With the default of None, requests fail in an outage,
+but a wait for a watch's next event continues."""
 
 
 class Patience:
@@ -47,7 +50,7 @@ class Patience:
         self._token = PATIENCE.set(self._is_patient)
 
     def __exit__(self, *_: object) -> None:
-        with suppress(ValueError):  # Python closes an abandoned coroutine in another task.
+        with suppress(ValueError):  # Python may close an abandoned coroutine in another task.
             PATIENCE.reset(self._token)
 
 
@@ -72,8 +75,9 @@ async def retry_transient(attempt: Callable[[], Awaitable[T]]) -> T:
 class ResumableGenerator(AsyncGenerator[T, None]):
     """An async generator that stays usable if a wait for its next item is cancelled.
 
-    The cancellation ends the generator that ``begin`` has returned, so nothing is left to close. The next
-    wait calls ``begin`` again, which must continue after the last item."""
+    It wraps an ordinary generator, which the function ``begin`` creates. A cancellation ends that inner
+    generator, so it needs no closing. The next wait calls ``begin`` again, and the new generator must
+    continue after the last item."""
 
     __slots__ = ("_begin", "_items")
 

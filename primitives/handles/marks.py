@@ -1,7 +1,7 @@
 """Marks the methods of handles and grants that make a single request.
 
-A thread's marked calls may overlap, in the Python client (``router/blocking/order.py``) and in the generated
-Java client. A method without a mark runs alone, which is always correct.
+The blocking Python client (``router/blocking/order.py``) and the generated Java client may run several marked
+calls from one thread concurrently. A method without a mark runs alone, which is always safe.
 """
 
 from __future__ import annotations
@@ -14,18 +14,20 @@ F = TypeVar("F")
 READ: Final = "read"
 WRITE: Final = "write"
 WAIT: Final = "wait"
-"""The kind of a write that may wait for other clients. It starts in order, but does not delay later calls."""
+"""The request kind of a write that may wait for other clients, such as acquiring a lock. The call starts in
+order, but later calls do not wait for it to finish."""
 READ_AND_WAIT: Final = "read_and_wait"
-"""The kind of a call that begins with a read and may then wait for other clients, as in ``WAIT``."""
+"""The request kind of a call that begins with a read, and may then wait for other clients like a ``WAIT``
+call."""
 ALONE: Final = "alone"
-"""The kind of a method without a mark."""
+"""The request kind of an unmarked method. Such a call never overlaps with the thread's other calls."""
 
 
 def single_request(kind: str, *, taskless: bool = False) -> Callable[[F], F]:
-    """Marks a method with the kind of its request, and returns the same function.
+    """Returns a decorator that marks a method with the kind of its request.
 
     A ``taskless`` method waits only for the cluster, so a blocking client runs it without a task: see
-    ``router/blocking/taskless.py``. A task is always correct, so only frequent calls need this."""
+    ``router/blocking/taskless.py``. This is only an optimization, so use it for frequent calls."""
 
     def mark(method: Any) -> Any:
         method.request_kind, method.is_taskless = kind, taskless

@@ -1,4 +1,5 @@
-"""Client calls about the order of a sorted map or set: neighbours, ranges in pages, and generated keys.
+"""Client calls that depend on the key order of a sorted map or set: finding neighbours, reading ranges in
+pages, and generating keys.
 
 Keys are spread over partitions by their hash. So every call that depends on the order asks all partitions,
 and merges their answers. With one partition, as is the default, that is a single request.
@@ -37,13 +38,13 @@ Row = tuple[bytes, bytes]
 
 @dataclass(frozen=True, slots=True)
 class Page(Generic[T]):
-    """A part of a range, in order, as it was at one position."""
+    """One page of a range's entries, in order, as they were at one position."""
 
     items: tuple[T, ...]
     """Keys with their values, or elements. There may be none."""
     position: Position
-    """Where the page was read: it shows all changes up to there, and no later one. Pass it to ``watch`` to
-    follow what changes from there on."""
+    """The position at which the page was read. The page includes all changes up to this position, and none
+    after it. Pass the position to ``watch`` to follow later changes."""
 
 
 _EMPTY: Final = ("", b"")
@@ -73,8 +74,8 @@ class Bounds:
 
     @classmethod
     def for_removal(cls, start: Key | None, end: Key | None, prefix: str | bytes | None) -> Bounds:
-        """Returns the bounds of a range or a prefix to remove. Raises ValueError if they are missing or
-        empty, which would remove everything."""
+        """Returns the bounds of a range or a prefix to remove. Raises ValueError if the arguments are missing
+        or empty, because the call would then remove everything."""
         if start is None and end is None and prefix is None:
             raise ValueError("name a range or a prefix; clear() removes everything")
         if prefix in _EMPTY or (start in _EMPTY and end is None):
@@ -84,7 +85,8 @@ class Bounds:
 
     @classmethod
     def with_prefix(cls, prefix: str | bytes) -> Bounds:
-        """Returns the range of all keys that have the prefix's type and begin with it."""
+        """Returns the range of all keys that begin with ``prefix``. It contains only keys of the same type
+        (``str`` or ``bytes``)."""
         data = _encode_prefix(prefix)
         stem = data.rstrip(b"\xff")
         return cls(data, stem[:-1] + bytes((stem[-1] + 1,)))
@@ -120,8 +122,8 @@ def _encode_prefix(prefix: str | bytes) -> bytes:
 
 
 def check_missing_revision(ref: Reference, revision: int | None) -> None:
-    """Raises Compacted if a read asks for a revision above 0 of a key space that does not exist. An empty
-    result would wrongly claim that the key space had no entries at that revision."""
+    """Call this if a key space does not exist. Raises Compacted if the read asked for a specific revision.
+    Returning an empty result would wrongly claim that the key space had no entries at that revision."""
     if revision:
         raise Compacted(
             f"revision {revision} of {format_name(ref.name)} is gone: the key space does not exist, since it"
@@ -130,14 +132,14 @@ def check_missing_revision(ref: Reference, revision: int | None) -> None:
 
 
 class Ranges(AsyncIterator[Page[T]]):
-    """Iterates over the pages of a range, and merges those of all partitions. ``made`` turns a row into an
-    item.
+    """Iterates over the pages of a range. Each page merges the rows of all partitions. ``make_item`` converts
+    a row to an item.
 
-    Each page is a new read from where the previous page ended. It ends at the first key after which some
-    partition has more entries than it sent.
+    Each page is a new read that starts where the previous page ended. If a partition has sent only some of
+    its entries, the merged page ends at or before the last key from that partition.
 
-    A type that keeps earlier revisions, in one partition, passes the ``revision`` to read, or 0 for the
-    current one. Then all pages show the same revision.
+    ``revision`` is for types that keep earlier revisions and have only one partition. All pages then show
+    that revision. 0 means the revision that is current at the first read.
     """
 
     __slots__ = (
@@ -231,8 +233,8 @@ class Ranges(AsyncIterator[Page[T]]):
 def _merge_pages(
     answers: list[Answer], bounds: Bounds, rows_max: int, *, reverse: bool
 ) -> tuple[list[Row], Bounds | None]:
-    """Merges the partitions' pages into one page. Returns its rows and the remaining range, or None if
-    nothing follows."""
+    """Merges the partitions' pages into one page. Returns the page's rows, and the part of the range that is
+    still unread. That part is None if the range is exhausted."""
     rows: list[Row] = []
     ends: list[bytes] = []
     for answer in answers:
@@ -267,7 +269,7 @@ class Items(PagedIterator[T]):
 
 
 async def count_as_step(port: ClientPort, ref: Reference, bounds: Bounds, step: GatheredStep) -> int:
-    """Counts the entries of a range in a transaction, where each partition has to be read by itself."""
+    """Counts the entries of a range as a step of a transaction. Each partition is read separately."""
 
     def affects_count(event: StreamEvent) -> bool:
         return bounds.contains(event.key) and (event.kind != EventKind.PUT or event.previous is None)
@@ -311,9 +313,9 @@ async def _find_partition_ends(
 async def pop_end(port: ClientPort, ref: Reference, *, last: bool) -> Row | None:
     """Removes the first or the last entry and returns it, or None.
 
-    With several partitions, the entry is the first (or last) of its partition, and comes before those of all
-    other partitions, as they were read. If other clients have removed it meanwhile and no other such entry is
-    left, this reads again.
+    With several partitions, this first reads the first (or last) entry of each partition. It then pops from
+    the partition with the best entry, but only an entry that beats those read from the other partitions. If
+    other clients have removed all such entries in the meantime, it starts over.
     """
     return await retry_if_recreated(ref, partial(_pop_end, port, ref, last=last))
 
@@ -351,8 +353,9 @@ async def append(
     """Sets an entry with a generated key, and returns the key. ``more`` are the command's arguments after the
     prefix and the number.
 
-    A pinned primitive chooses the number in the same command. Otherwise the partition of the prefix chooses
-    it, and the partition of the key sets the entry."""
+    The key consists of the prefix and a sequence number. A pinned primitive assigns the number and sets the
+    entry in one command. A partitioned primitive needs two: the prefix's partition assigns the number, and
+    the new key's partition sets the entry."""
     data = _encode_prefix(prefix)
     if len(data) > PREFIX_BYTES_MAX + 1:
         raise TooLarge(f"a prefix of {len(data) - 1} bytes; at most {PREFIX_BYTES_MAX} are allowed")

@@ -19,9 +19,9 @@ class Reference:
     """Names a primitive, and caches what the client has found out about it.
 
     The handle sets the first five fields, and they never change. ``partitions`` is the number to create the
-    primitive with: 0 for pinned, None for ``PARTITIONS_DEFAULT``. With a ``config``, an existing primitive
-    must have the same partitions and configuration; None accepts any. The client sets the other fields when
-    it resolves the name.
+    primitive with: 0 for pinned, None for ``PARTITIONS_DEFAULT``. If ``config`` is not None, an existing
+    primitive must have the same partitions and configuration. If it is None, any existing primitive is
+    accepted. The client sets the other fields when it resolves the name.
     """
 
     __slots__ = (
@@ -53,19 +53,20 @@ class Reference:
         """The primitive that the name was last resolved to. It is kept after the primitive is deleted, since
         grants may still belong to it."""
         self.slots: list[SlotId | None] = []
-        """The slot of each partition; None for a slot that has not been needed yet."""
+        """A cache of each partition's slot. An entry is None until that slot is first needed."""
         self.only: PrimitiveId | None = None
         """If set, calls reach only the primitive with this id. They never create a primitive, and raise
         Deleted if another primitive has taken the name."""
 
     def bind_to(self, resolved: Resolved) -> Reference:
-        """Returns a new reference that reaches only this primitive, never a later one of the same name."""
+        """Returns a new reference that is bound to the primitive ``resolved``. It never reaches a later
+        primitive of the same name."""
         ref = Reference(self.namespace, self.name, self.type, self.partitions, None)
         ref.only = resolved.primitive
         ref.resolve(resolved)
         return ref
 
     def resolve(self, resolved: Resolved) -> None:
-        """Records which primitive has the name."""
+        """Records the result of looking up the name."""
         self.primitive, self.spread, self.last = resolved.primitive, resolved.spread, resolved
         self.slots = [None] * resolved.spread

@@ -1,4 +1,4 @@
-"""The steps of transactions, as users write them, and their error."""
+"""The steps that users pass to ``transact``, and the errors of a failed transaction."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ T_co = TypeVar("T_co", covariant=True)
 
 
 class NotApplied(QuorateError):
-    """No step of a transaction took effect, because one of them failed: ``index`` says which, from 0. If the
-    step only missed its condition, the error is a :class:`ConditionFailed`. Otherwise the step's own error is
-    the ``__cause__``."""
+    """No step of a transaction took effect, because one of them failed. ``index`` is the number of that step,
+    counted from 0. If the step failed only because its condition did not hold, the error is a
+    :class:`ConditionFailed`. Otherwise the step's own error is the ``__cause__``."""
 
     def __init__(self, text: str, index: int = 0) -> None:
         super().__init__(text)
@@ -31,7 +31,8 @@ class ConditionFailed(NotApplied):
 
 
 class Step(Generic[T_co]):
-    """A call that has not been made yet, from :func:`step`. Any number of transactions may use it."""
+    """A method call that has not been made yet, as :func:`step` returns it. Any number of transactions may
+    use it."""
 
     __slots__ = ("arguments", "method", "options", "owner")
 
@@ -71,8 +72,8 @@ def step(method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Step[Any]:
     ``step(shipping.submit, order, priority=5)``. Type checkers check the arguments, and know the result.
     The step does not copy its arguments: ``transact`` uses their values at the time of its call.
 
-    Type checkers know the results of up to six steps. The tuple ``(method, *arguments)`` is a step without
-    types.
+    Type checkers know the results of up to six steps. A plain tuple ``(method, *arguments)`` also works as a
+    step, but is not type-checked.
 
     These steps fail if their condition does not hold, and ``transact`` then raises ``ConditionFailed``:
 
@@ -83,16 +84,16 @@ def step(method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Step[Any]:
     - ``transact`` of a key space whose checks fail, unless it has ``otherwise``.
 
     Calls that only report how much they changed never fail that way: ``put`` of a multimap, ``add_all`` of
-    a set, ``discard`` of a counter map, and ``remove`` of a key space without a ``revision``. ``get``
-    beyond the end of a list has the IndexError as its result. Missing rights, a full quota and a full disk
-    raise their usual errors, and nothing changes.
+    a set, ``discard`` of a counter map, and ``remove`` of a key space without a ``revision``. ``get`` beyond
+    the end of a list returns the IndexError as its result, instead of raising it. Missing rights, a full
+    quota and a full disk raise their usual errors, and nothing changes.
 
-    A step serves waiting clients at once, so ``poll`` after ``offer`` fails if another client waits in
-    ``take``.
+    Clients that are waiting are served right after each step. For example, ``poll`` after ``offer`` fails if
+    another client is waiting in ``take``, because that client gets the element.
 
     Only one step may change the same lock, semaphore, read-write lock, election, latch, barrier, group or
-    key space, or lock a key of the same map. Their tokens and versions are revisions, and a transaction has
-    only one. ``check`` changes nothing, so ``release`` may follow it.
+    key space, or lock a key of the same map. That is because their tokens and versions are revision numbers,
+    and a transaction has only one revision. ``check`` changes nothing, so ``release`` may follow it.
     """
     owner = getattr(method, "__self__", None)
     if owner is None or not callable(method):
@@ -113,7 +114,8 @@ def has_parameter(method: Callable[..., Any], name: str) -> bool:
 
 
 def is_condition(method: Callable[..., Any]) -> bool:
-    """Whether a step's method is a pure check, whose False result fails the transaction."""
+    """Whether a step's method only checks a condition. If such a method returns False, the transaction
+    fails."""
     return method.__name__.startswith("check")
 
 
