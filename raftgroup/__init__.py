@@ -1,4 +1,5 @@
-"""Consensus for one group, pure and synchronous: no clock, socket, disk or global randomness.
+"""Implements consensus for one group. The code is pure and synchronous: it uses no clock, socket, disk or
+global randomness.
 
 ``ordering.py`` defines the interface between a host and a consensus protocol. ``replica.py`` is Raft, as in
 Diego Ongaro's thesis, "Consensus: Bridging Theory and Practice" (2014); ``docs/develop/design-notes.md``

@@ -1,7 +1,8 @@
 """Elections with PreVote and CheckQuorum (thesis, sections 3.4, 4.2.3, 6.2 and 9.6).
 
 A voter's refusal shows that the votes are split or that the candidate's log is behind, so the candidate asks
-for pre-votes again soon. Votes that the candidate requested before its process restarted do not count.
+for pre-votes again soon. If the candidate's process restarts, it ignores the votes that it requested before
+the restart.
 """
 
 from __future__ import annotations
@@ -31,9 +32,9 @@ def tick_leader(s: State, tick_number: int | None) -> None:
     """Advances a leader by one tick: sends heartbeats, checks that a quorum is alive, and aborts a leadership
     transfer that takes too long.
 
-    Members reply to the first heartbeat after a quorum check. All groups of a node get the same tick
-    ``tick_number``, so their replies arrive at the same ticks. A quorum check may be delayed by one tick, so
-    that a new leader's checks soon coincide with those of the other groups.
+    Members reply to the first heartbeat after each quorum check. All groups of a node get the same
+    ``tick_number``, so the replies for all groups arrive during the same tick. A quorum check may be delayed
+    by one tick, so that a new leader's checks soon coincide with those of the other groups.
     """
     config = s.config
     is_check_tick = True
@@ -48,7 +49,8 @@ def tick_leader(s: State, tick_number: int | None) -> None:
                 become_follower(s, s.term, NOBODY)
                 return
     s.elapsed += 1
-    # Until a member has stored an entry of this term, even its replies to heartbeats wait for a sync.
+    # Allow extra time at the start of a term. Until a member has stored an entry of this term, even its
+    # heartbeat replies wait for a disk sync.
     timeout = config.election_ticks + (s.sync_ticks if s.commit < s.term_first_index else 0)
     if s.elapsed > timeout or (is_check_tick and s.elapsed == timeout):
         s.elapsed = 0
@@ -62,8 +64,7 @@ def tick_leader(s: State, tick_number: int | None) -> None:
 
 
 def tick_follower(s: State) -> None:
-    """Advances the election timer of a replica that does not lead by one tick, and starts a campaign if it
-    expires."""
+    """Advances a non-leader's election timer by one tick, and starts a campaign if the timer expires."""
     if may_follower_quiesce(s):
         return
     s.elapsed += 1
@@ -72,16 +73,17 @@ def tick_follower(s: State) -> None:
 
 
 def may_campaign(s: State) -> bool:
-    """Whether this replica may stand for election: a voter that has applied all entries it knows to be
-    committed. An unapplied entry might change the membership, and with it the votes needed."""
+    """Whether this replica may stand for election. It must be a voter, and must have applied all entries that
+    it knows to be committed. An unapplied entry might change the membership, and so change which votes are
+    needed."""
     return s.role != Role.LEADER and s.id in s.voters and s.applied >= s.commit
 
 
 def ask_prevotes(s: State) -> None:
     """Asks the voters whether they would vote for this replica. Changes neither term nor vote.
 
-    The replica forgets its leader. Otherwise two such replicas would refuse each other's pre-votes for ever,
-    because each would believe that the leader is still alive.
+    The replica also forgets its leader. Otherwise two pre-candidates would refuse each other's pre-votes for
+    ever, because each would believe that the leader is still alive.
     """
     s.role = Role.PRE_CANDIDATE
     s.leader = NOBODY
@@ -122,7 +124,7 @@ def forget_leader(s: State) -> None:
 
 def resign(s: State) -> None:
     """Steps down, and notifies the voters that may still follow this replica. A quiesced follower has no
-    election timer, so it would not notice otherwise.
+    election timer, so without the notice it would never learn that its leader is gone.
 
     The notice is a pre-vote with ``reject`` set. Older releases treat it as an ordinary pre-vote, which also
     makes them forget the leader that sent it.
@@ -145,7 +147,8 @@ def start_election(s: State, *, transfer: bool = False) -> None:
     s.candidacy = s.term
     s.votes = {s.id: True}
     s.elapsed = 0
-    # If a sync takes longer than a timeout, no election would ever succeed unless timeouts grow.
+    # Double the timeout after each failed election. Otherwise no election could succeed if a disk sync takes
+    # longer than the timeout.
     s.timeout = random_timeout(s) << min(s.failures, TIMEOUT_DOUBLINGS_MAX)
     s.failures += 1
     if joint_vote(s.membership, s.votes) == Vote.WON:
@@ -168,8 +171,8 @@ def start_election(s: State, *, transfer: bool = False) -> None:
 
 
 def on_pre_vote(s: State, m: Message) -> None:
-    """Answers a pre-vote request. A grant carries the requested term, and a refusal carries this replica's
-    own term."""
+    """Answers a pre-vote request. If the reply grants the pre-vote, it carries the requested term. If it
+    refuses, it carries this replica's own term."""
     can_vote = m.term > s.term or s.vote == m.sender or (s.vote == NOBODY and s.leader == NOBODY)
     granted = can_vote and _check_log_up_to_date(s, m)
     if not granted and s.id not in s.voters:
@@ -181,12 +184,12 @@ def on_pre_vote(s: State, m: Message) -> None:
 
 
 def _refuse_as_non_voter(s: State, m: Message) -> None:
-    """Refuses the pre-vote request ``m`` when this replica is no longer a voter, and adds the index and term
-    of a committed entry to the reply.
+    """Refuses the pre-vote request ``m`` on a replica that is no longer a voter. The reply includes the index
+    and term of a committed entry.
 
     This replica will never campaign itself, so it must not block the candidate. The entry lets the candidate
-    advance its commit index, and so learn of the new membership, in which it does not need this replica's
-    vote.
+    advance its commit index, and so learn of the new membership. Under that membership, the candidate does
+    not need this replica's vote.
     """
     index = min(s.commit, m.index)
     s.messages.append(
@@ -250,8 +253,8 @@ def on_vote_reply(s: State, m: Message) -> None:
     if s.candidacy != s.term:
         return
     if not m.reject:
-        # The vote request was sent after a sync, so the term is durable. A refusal proves nothing: it may
-        # answer a request of an earlier term.
+        # The vote request was sent after a sync, so a granted vote proves that the term is durable. A refusal
+        # proves nothing, because it may answer a request of an earlier term.
         s.term_unsynced = False
     s.votes[m.sender] = not m.reject
     result = joint_vote(s.membership, s.votes)
@@ -287,9 +290,10 @@ def on_applied_all(s: State) -> None:
 
 
 def accept_term(s: State, m: Message) -> bool:
-    """Applies Raft's rules for a message whose term differs from this replica's. A message of an older term
-    is rejected. A newer term makes this replica a follower in that term, except for pre-votes, and for vote
-    requests while the leader is alive. Returns whether the caller should process the message."""
+    """Applies Raft's rules for a message whose term differs from this replica's. Returns whether the caller
+    should process the message. A message of an older term is rejected. A newer term makes this replica a
+    follower in that term, with two exceptions: pre-votes, and vote requests that arrive while the leader is
+    alive."""
     kind = m.kind
     if kind == MessageKind.PRE_VOTE and m.reject:  # The sender is resigning; see ``resign``.
         if m.sender == s.leader and m.term > s.term:
@@ -310,8 +314,9 @@ def accept_term(s: State, m: Message) -> bool:
 
 
 def _reply_to_stale_term(s: State, m: Message) -> None:
-    """Tells a leader or candidate of an older term about the current term. Otherwise a replica that was cut
-    off in a later term could never rejoin, since PreVote keeps it from disturbing the others."""
+    """Tells a leader or candidate of an older term about the current term. Without this reply, a partitioned
+    replica that has reached a higher term could never rejoin, because PreVote keeps it from spreading that
+    term to the others."""
     if m.kind in (MessageKind.APPEND, MessageKind.HEARTBEAT, MessageKind.SNAPSHOT):
         s.messages_after_sync.append(
             Message(MessageKind.APPEND_REPLY, s.id, m.sender, s.term, index=m.index, reject=True)

@@ -10,16 +10,17 @@ from quorate.raftgroup.types import Entry, Index, InvariantViolation, LogReader,
 ENTRY_OVERHEAD_BYTES: Final = 64
 """The overhead that all size limits add to the size of each entry's data."""
 _OBJECT_BYTES: Final = 100
-"""The approximate memory of an entry's Python objects, in addition to ``2 * ENTRY_BYTES``."""
+"""The approximate memory size of an entry's Python objects, beyond the ``2 * ENTRY_OVERHEAD_BYTES`` that are
+already counted."""
 
 
 class Log:
     """A replica's log: the entries in the node's store, together with the newest entries in memory.
 
     Memory holds every entry from the index ``offset`` on. Entries below the index ``unwritten`` were given to
-    the driver for writing. They may leave memory once they can be read from the store, synced or not. So
-    memory is freed even if a change of term makes the replica ignore a sync, and no entry is missing while
-    the store delays a write.
+    the driver for writing. Those entries may be dropped from memory once the store can return them, whether
+    or not they are synced. This rule frees memory even if a change of term makes the replica ignore a sync.
+    It also keeps every entry readable while the store delays a write.
     """
 
     __slots__ = (
@@ -48,8 +49,9 @@ class Log:
         """The index of the first entry that was not yet given to the driver for writing. Invariant: ``offset
         <= unwritten <= last + 1``."""
         self.keeps_tail = False
-        """Whether the tail must stay in memory. NOPaxos sets this while the store may still hold replaced
-        entries with the same index and term."""
+        """Whether the newest entries must stay in memory. NOPaxos can replace an entry with another of the
+        same index and term. It sets this flag while the store may still hold the old version of such an
+        entry."""
 
     def first(self) -> Index:
         """Returns the index of the oldest entry that log compaction has not removed."""
@@ -89,8 +91,8 @@ class Log:
         self.last_term = term
 
     def truncate(self, index: Index) -> None:
-        """Removes all entries from ``index`` on, where the caller has found a conflict above the commit
-        index."""
+        """Removes all entries from ``index`` on. The caller has found a conflict at ``index``, which must be
+        above the commit index."""
         keep_count = index - self.offset
         if keep_count >= 0:
             for entry in self._tail[keep_count:]:
@@ -108,8 +110,9 @@ class Log:
         self.unwritten = min(self.unwritten, index)
 
     def slice(self, low: Index, high_exclusive: Index, bytes_max: int) -> Sequence[Entry]:
-        """Returns the first entries of the range ``low <= index < high_exclusive``: always at least one, and
-        further ones only within ``bytes_max`` bytes in total. The result may end before the range does."""
+        """Returns entries from the start of the range ``low <= index < high_exclusive``. The result always
+        has at least one entry. Further entries are included only while the total size stays within
+        ``bytes_max``. The result may end before the range does."""
         offset = self.offset
         if low < offset:
             entries = self._reader.entries(low, min(high_exclusive, offset), bytes_max)
@@ -133,7 +136,8 @@ class Log:
         """Returns the new entries that the driver must write to the store. Each entry is returned only
         once."""
         if self._tail_bytes > self._tail_bytes_max:
-            # Trim to half of the limit, so that each entry is moved a limited number of times.
+            # Trim to half of the limit. That makes trims rare, so each entry is moved within the list only a
+            # few times.
             self.trim(self._tail_bytes_max >> 1, self.last)
         if self.unwritten > self.last:
             return ()
@@ -148,12 +152,13 @@ class Log:
         return 2 * self._tail_bytes + _OBJECT_BYTES * len(self._tail)
 
     def trim(self, goal: int, until: Index) -> None:
-        """Drops the oldest stored entries from memory, down to ``goal`` bytes, but none after the index
-        ``until``.
+        """Drops the oldest entries from memory until at most ``goal`` bytes remain. Drops only entries that
+        the store has, and no entry after the index ``until``.
 
-        It is enough to check that the store has the last dropped entry: logs with the same entry, by index
-        and term, are equal up to it (thesis, section 3.5), and the store's content was this log at some time.
-        Entries that the store has removed by compaction were committed.
+        It is enough to check that the store has the last entry to be dropped. The store holds an earlier or
+        current version of this log. Two logs that have an entry with the same index and term are equal up to
+        that entry (thesis, section 3.5). Entries that compaction has removed from the store need no check,
+        because they were committed.
         """
         tail = self._tail
         drop_count, size = 0, self._tail_bytes

@@ -43,7 +43,7 @@ def decode_membership(data: bytes) -> Membership:
 
 def leave_joint(membership: Membership) -> Membership:
     """Returns the membership that ends a joint consensus (thesis, section 4.3). It keeps only the new voters.
-    Its learners are the current learners, and the old voters that were to become learners."""
+    Its learners are the current learners, plus the old voters that are listed in ``learners_next``."""
     return Membership(
         membership.incoming, learners=tuple(sorted({*membership.learners, *membership.learners_next}))
     )

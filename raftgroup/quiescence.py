@@ -1,14 +1,16 @@
-"""Quiesced groups: if all replicas have the same log, and know it, they need neither ticks nor heartbeats.
+"""Lets an idle group quiesce. If all replicas have the same log, and know that they do, they need neither
+ticks nor heartbeats.
 
 If the whole log is committed and a member has all of it, the leader's heartbeat offers to quiesce by naming
 the log's last index. The member then quiesces: it stops its election timer, and says so in its reply. Once
 all members have done so, the host stops ticking the leader as well. Any new entry wakes the group, since the
-log no longer ends there.
+log then no longer ends at the offered index.
 
 The members trust that the leader still leads. So their host must watch the leader's host, and call
-``Replica.leader_down`` or ``leader_silent`` when that host is gone. A leader that steps down by itself
-campaigns again, or its successor makes itself known. A quiesced leader may have been deposed without
-noticing. It learns of that with the next entry or ReadIndex round, which needs a quorum as always.
+``Replica.on_leader_down`` or ``on_leader_silent`` when that host is gone. If a leader steps down by itself,
+the members hear of it: either it campaigns again, or its successor contacts them. A quiesced leader may have
+been deposed without noticing. It learns of that with the next entry or ReadIndex round, which needs a quorum
+as always.
 
 Replicas of releases without quiescence ignore the offer, and their leader keeps ticking.
 """
@@ -24,8 +26,8 @@ from quorate.raftgroup.types import NOBODY, Index, ReplicaId, Role
 
 
 def may_follower_quiesce(s: State) -> bool:
-    """Whether this follower may stop its election timer: the leader has offered to quiesce, the log is fully
-    committed and has not grown since, and the leader still counts as alive."""
+    """Whether this follower may stop its election timer. The leader must have offered to quiesce, and must
+    still count as alive. The log must be fully committed, and must not have grown since the offer."""
     return (
         s.quiesce_offer > 0
         and s.quiesce_offer == s.log.last

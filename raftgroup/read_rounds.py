@@ -1,8 +1,8 @@
 """ReadIndex rounds (thesis, section 6.4): many reads share one proof that their leader still leads.
 
 The leader numbers the rounds, and never uses a number twice: otherwise an old confirmation could answer a new
-read. A round begins after its reads have joined, and records the commit index of that moment. It is confirmed
-by a quorum that answers a heartbeat of this round or a later one.
+read. A round begins after its reads have joined, and records the commit index at its beginning. It is
+confirmed by a quorum that answers a heartbeat of this round or a later one.
 """
 
 from __future__ import annotations
@@ -27,7 +27,8 @@ class ReadRounds:
         """The number (context) of the next ReadIndex round, which reads may still join; 0 if no read is
         waiting."""
         self.rounds: list[tuple[int, Index]] = []
-        """The (context, commit index at its beginning) of each unconfirmed round."""
+        """The unconfirmed rounds. Each is a pair of the round's number (context) and the commit index at the
+        round's beginning."""
         self.answered: list[ReadState] = []
         self.lost: list[int] = []
 

@@ -74,13 +74,13 @@ class State(CommonState):
         """The term in which this replica is collecting votes; 0 if it is not. Invariant:
         ``candidacy in (0, term)``."""
         self.transfer_term = Term(0)
-        """The term in which the leader asked this replica to take over, if the election must wait until
-        committed entries are applied; otherwise 0."""
+        """The term in which the leader asked this replica to take over the leadership. It is set only while
+        the election waits for committed entries to be applied, and is 0 otherwise."""
         self.failures = 0
         """Failed elections in a row."""
         self.is_ahead = False
-        """Whether this replica has refused a candidate with a less up-to-date log, and has known no leader
-        since."""
+        """Whether this replica has refused a candidate whose log was less up to date than its own. The flag
+        is cleared when the replica learns of a leader."""
         self.quick_prevotes = 0
         """How many more times pre-votes may be repeated at short intervals, because the leader is known to be
         down."""
@@ -97,7 +97,7 @@ class State(CommonState):
         self.heartbeat_elapsed = 0
         self.term_first_index = Index(0)
         """The index of the first entry of this leader's term. The leader advances ``commit`` only to indexes
-        ``>= own_first``, and confirms reads only once ``commit >= own_first``."""
+        ``>= term_first_index``, and confirms reads only once ``commit >= term_first_index``."""
         self.progress: dict[ReplicaId, Progress] = {}
         self.own = Progress(replica_id, Index(1), True)
         """The leader's own progress. Its ``match`` is its last synced entry, so appends may safely be sent
@@ -123,7 +123,8 @@ def enter_term(s: State, term: Term) -> None:
     s.vote = NOBODY
     s.term_unsynced = True
     s.candidacy = Term(0)
-    # The index referred to the previous leader's log, and says nothing about the next leader's.
+    # The pending acknowledgement was for the previous leader's log. It says nothing about the next leader's
+    # log.
     s.acknowledge = Index(0)
 
 
@@ -155,9 +156,9 @@ def drop_leader_state(s: State) -> None:
 def install_members(s: State, *, heard: bool = False) -> None:
     """On a leader: creates a :class:`Progress`, the record of replication, for each member that has none.
 
-    ``heard`` is set after a change of membership. New members then count as responsive until the next quorum
-    check. They are also sent the log's last entry at once, so that they start to catch up without waiting for
-    the next write.
+    The caller passes ``heard=True`` after a change of membership. New members then count as responsive until
+    the next quorum check. They are also sent the log's last entry at once, so that they start to catch up
+    without waiting for the next write.
     """
     membership = s.membership
     members = dict.fromkeys(

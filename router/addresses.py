@@ -31,7 +31,8 @@ class ClusterUrl:
     addresses: tuple[str, ...]
     """The ``host:port`` of each node, with IPv6 hosts in brackets; at least one."""
     namespace: str
-    """The namespace of names that are given without one. The default is empty."""
+    """The namespace for primitives that are opened without an explicit namespace. The default is the empty
+    string."""
     tls: Tls | None = None
     """The TLS certificate and key files that the URL names; None for a connection without TLS."""
 
@@ -118,8 +119,8 @@ def split_address(address: str) -> tuple[str, int]:
 
 def parse_ip_address(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
     """Parses ``host`` as an IP address. Returns None if it is a host name. Accepts all spellings that the
-    system accepts, which are more than :mod:`ipaddress` knows: ``0`` is 0.0.0.0 and ``127.1`` is 127.0.0.1.
-    An IPv4 address within IPv6, such as ``::ffff:10.0.0.1``, becomes IPv4."""
+    operating system accepts, including some that :mod:`ipaddress` rejects: ``0`` is 0.0.0.0 and ``127.1`` is
+    127.0.0.1. An IPv4 address within IPv6, such as ``::ffff:10.0.0.1``, becomes IPv4."""
     try:
         if ":" not in host:
             return ipaddress.IPv4Address(socket.inet_aton(host))

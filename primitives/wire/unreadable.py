@@ -15,11 +15,12 @@ from quorate.primitives.public import publish
 class Unreadable(QuorateError):
     """A stored value or key that this client cannot decode. ``data`` has its bytes.
 
-    A call that returns a single value raises it: ``get``, ``peek``, ``take`` and others. Listings, watches,
-    ``get_many`` and ``Entry.value`` return it in place of the value or key; find it there with
+    Calls that return a single value, such as ``get``, ``peek`` and ``take``, raise this error. Listings,
+    watches, ``get_many`` and ``Entry.value`` return this object in place of the value or key; detect it with
     ``isinstance(value, quorate.Unreadable)``.
 
-    To get rid of it, remove the entry or set another value. ``remove`` accepts an Unreadable as the key.
+    To get rid of an unreadable value, remove the entry or set another value. ``remove`` accepts an Unreadable
+    as the key.
     """
 
     def __init__(self, what: str, data: bytes, reason: str, advice: str = "") -> None:

@@ -3,9 +3,11 @@
 The algorithm is that of Li and others, "Just Say NO to Paxos Overhead" (OSDI 2016). ``docs/run/nopaxos.md``
 lists the differences, and ``tests/models/nopaxos.py`` has the rules that make it safe.
 
-A place in the log is a *slot*. The leader is the only client: it numbers its proposals with *tickets*, and
-submits them to the sequencer, which gives each the next slot and sends it to all replicas. A replica logs an
-entry only if it has the next ticket. The leader fills any other slot with a no-op, and submits again.
+A place in the log is a *slot*. The leader is the protocol's only client. It numbers its proposals with
+*tickets*, and submits them to the sequencer. The sequencer gives each proposal the next slot, and sends it to
+all replicas. A replica logs an entry only if the entry has the next ticket. If a slot's entry is lost or has
+another ticket, the leader fills the slot with a no-op, and submits the proposal again. The table shows what
+the fields of each kind of message hold.
 
 ==============  ===============  ====================  ========  ===========================================
 kind            index            hint                  commit    further
@@ -27,7 +29,8 @@ FETCHED         previous slot                          own       ``entries``, or
 ==============  ===============  ====================  ========  ===========================================
 
 *First* is the slot of the empty entry with which the view begins. A SUBMIT with ``reject`` asks for
-an ORDERED whose entries have no data. Leaders of the first release with NOPaxos need the data.
+an ORDERED whose entries have no data. The first release with NOPaxos does not set ``reject``, because its
+leaders need the data.
 
 A VIEW_REPORT with ``reject`` declines the role of sequencer. Older releases ignore that, which is safe: only
 the leader knows which member is the sequencer, and any member may have that role, even the leader.

@@ -42,14 +42,15 @@ from quorate.raftgroup.types import (
 )
 
 LOSING_TIMEOUTS: Final = 2
-"""The leader replaces a sequencer that loses all submissions for this many election timeouts. The sequencer's
-disk may be full."""
+"""If a sequencer loses all submissions for this many election timeouts, the leader replaces it. A likely
+cause is that the sequencer's disk is full."""
 STALLED_TIMEOUTS: Final = 20
-"""The leader replaces a sequencer that answers heartbeats but no submissions for this many election timeouts.
-The limit is generous, because submissions may be queued after other groups' entries, and a new view would
-resend them all."""
+"""If a sequencer answers heartbeats but no submissions for this many election timeouts, the leader replaces
+it. The limit is generous for two reasons: submissions may be queued behind other groups' entries, and a new
+view would resend all submissions."""
 SUBMITTED_BYTES_PER_TICK: Final = 4 << 10
-"""The timeout for a stalled sequencer grows by one tick for each this many bytes that are in flight to it."""
+"""Extends the timeout for a stalled sequencer. The number of bytes in flight to the sequencer is divided by
+this value, and the result is added to the timeout as ticks."""
 _HANDLERS: Final[dict[int, Callable[[State, Message], None]]] = {
     MessageKind.SUBMIT: sequencing.on_submit,
     MessageKind.ORDERED: sequencing.on_ordered,
@@ -85,9 +86,9 @@ class NoPaxosReplica(Ordering):
         *,
         unsynced: bool = False,
     ) -> None:
-        """Takes the same arguments as a Raft replica. The replica starts as a follower, and never acts as the
-        leader or the sequencer (the member that assigns log indexes) of the view in ``hard_state``, because a
-        restart loses the state of these roles."""
+        """Takes the same arguments as a Raft replica. The replica starts as a follower. In the view stored in
+        ``hard_state``, it never acts as the leader or as the sequencer, the member that assigns log indexes.
+        The reason is that a restart loses the state of both roles."""
         self._state: Final = State(
             replica_id, membership, hard_state, log, applied, config=config, random=random, unsynced=unsynced
         )
@@ -222,8 +223,9 @@ class NoPaxosReplica(Ordering):
             s.quick_suspects, s.timeout = QUICK_PREVOTES, s.random.randrange(1, 4)
 
     def resign(self) -> None:
-        """Becomes a follower without a leader, and notifies all voters. A follower notifies them too, because
-        it may be the sequencer, the member that assigns log indexes, which the leader must then replace."""
+        """Becomes a follower without a leader, and notifies all voters. A follower also sends this notice,
+        because it may be the sequencer, the member that assigns log indexes. The leader must then choose
+        another sequencer."""
         s = self._state
         become_follower(s)
         s.catch_up_index = GOAL_UNKNOWN
@@ -346,9 +348,9 @@ def _step_leader(s: State, lead: LeaderState, m: Message) -> None:
 
 
 def _tick_leader(s: State, lead: LeaderState, is_heartbeat_due: bool) -> None:
-    """Advances a leader by one tick: checks that a quorum and the sequencer (the member that assigns log
-    indexes) are alive, sends heartbeats if ``is_heartbeat_due`` says that they are due, and times out
-    leadership transfers and requests for missing log entries."""
+    """Advances a leader by one tick. Checks that a quorum is alive, and that the sequencer (the member that
+    assigns log indexes) is alive. Sends heartbeats if ``is_heartbeat_due`` is true. Also times out leadership
+    transfers, and requests for missing log entries."""
     config = s.config
     lead.stalled_ticks = lead.stalled_ticks + 1 if lead.pending else 0
     timeouts = LOSING_TIMEOUTS if lead.has_lost else STALLED_TIMEOUTS
@@ -356,7 +358,8 @@ def _tick_leader(s: State, lead: LeaderState, is_heartbeat_due: bool) -> None:
     has_failed = late_ticks > 0 and (
         lead.has_lost or late_ticks > lead.submitted_bytes // SUBMITTED_BYTES_PER_TICK
     )
-    # Until a member has stored an entry of this view, even its replies to heartbeats wait for a sync.
+    # Allow extra time at the start of a view. Until a member has stored an entry of this view, even its
+    # heartbeat replies wait for a disk sync.
     is_new = s.commit < lead.first or lead.members[lead.sequencer].match < lead.first
     if s.elapsed >= config.election_ticks + (s.sync_ticks if is_new else 0):
         s.elapsed = 0

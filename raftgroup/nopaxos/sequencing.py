@@ -2,7 +2,8 @@
 leave.
 
 A follower that misses a slot asks the leader for a copy, see ``syncing.py``. A leader that misses a slot asks
-its peers. If they lack it too, it logs a no-op, and commits no later slot until a majority has the no-op.
+its peers. If the peers lack the slot too, the leader logs a no-op, and commits no later slot until a majority
+has the no-op.
 """
 
 from __future__ import annotations
@@ -43,9 +44,9 @@ def may_submit(s: State, lead: LeaderState) -> bool:
 
 
 def submit(s: State, lead: LeaderState, bytes_max: int) -> None:
-    """Sends the leader's next proposals, up to about ``bytes_max`` bytes, to the sequencer, the member that
-    assigns their log indexes. With ``bytes_max`` 0 the message is empty, and only serves to learn from the
-    reply whether earlier proposals were lost."""
+    """Sends the leader's next proposals to the sequencer, the member that assigns log indexes. Sends up to
+    about ``bytes_max`` bytes. If ``bytes_max`` is 0, the message is empty. The leader sends an empty message
+    to learn from the reply whether earlier proposals were lost."""
     previous, size = Index(lead.next_submit - 1), 0
     entries: list[Entry] = []
     while size < bytes_max and lead.next_submit < lead.next_ticket:
@@ -77,12 +78,12 @@ def submit(s: State, lead: LeaderState, bytes_max: int) -> None:
 
 
 def on_submit(s: State, m: Message) -> None:
-    """On the sequencer: assigns the next log index to each entry that the leader has submitted, even if
-    earlier submissions were lost, and sends the entries to all members. The leader already has the entries'
-    data, and can ask for its copy to omit them.
+    """Handles a submission on the sequencer. Assigns the next log index to each submitted entry, even if
+    earlier submissions were lost. Then sends the entries to all members. The leader already has the entries'
+    data, so it can ask the sequencer to omit the data from the leader's message.
 
-    The counter of assigned indexes is only in memory. A sequencer that has lost the counter by a restart
-    rejects the submission, and the leader then changes the view.
+    The counter of assigned indexes is only in memory. If the sequencer has restarted and so lost the counter,
+    it rejects the submission, and the leader then changes the view.
     """
     if s.term == s.start_view:
         send(s, Message(MessageKind.ORDERED, s.id, m.sender, s.term, reject=True))
@@ -90,8 +91,8 @@ def on_submit(s: State, m: Message) -> None:
     if m.sender == s.leader != s.id:
         s.elapsed = 0  # On a busy connection, heartbeats wait behind submissions.
     if m.sender != s.id:
-        # The leader has received this replica's view report, which was sent after a sync. So the view is
-        # durable.
+        # The leader submits only after it has received this replica's view report, and that report was sent
+        # after a sync. So the view is durable here.
         s.term_unsynced = False
     previous = Index(s.counter or m.commit)
     s.counter = previous + len(m.entries)
@@ -128,8 +129,9 @@ def on_submit(s: State, m: Message) -> None:
 
 
 def on_ordered(s: State, m: Message) -> None:
-    """Buffers entries to which the sequencer has assigned log indexes, and appends the entries that come next
-    in the log. The message is from the sequencer, or from a peer that fills a gap in the leader's log."""
+    """Handles entries that the sequencer has assigned log indexes to. Buffers them, and appends the ones that
+    come next in the log. The message comes from the sequencer, or from a peer that fills a gap in the
+    leader's log."""
     lead = s.leading
     if lead is None and s.buffered_bytes > 2 * s.config.append_bytes_max:  # The follower lags far behind.
         s.held.clear()
@@ -150,9 +152,9 @@ def on_ordered(s: State, m: Message) -> None:
 
 
 def append_buffered(s: State) -> None:
-    """On a follower: appends to the log the buffered entries from the sequencer, the member that assigns log
-    indexes. Stops at the first index whose entry has not arrived, or is out of the order in which the leader
-    proposed."""
+    """Moves buffered entries from the sequencer into a follower's log. The sequencer is the member that
+    assigns log indexes. Stops at the first entry that has not arrived. Also stops at an entry that is not the
+    leader's next proposal, which means that an earlier proposal was lost or reordered."""
     while s.no_op_count != UNKNOWN:
         buffered = s.held.get(s.log.last + 1)
         if buffered is None or buffered[0] != s.log.last + 1 - s.no_op_count:
@@ -182,9 +184,10 @@ def on_gap_request(s: State, m: Message) -> None:
 
 
 def append_and_fill_gaps(s: State, lead: LeaderState) -> None:
-    """On the leader: appends to the log the next buffered entries from the sequencer, the member that assigns
-    log indexes. An entry that is out of the order in which the leader proposed is replaced by a no-op. Then
-    asks the peers for the next entry if it is missing, and schedules lost proposals to be submitted again."""
+    """Moves buffered entries from the sequencer into the leader's log. The sequencer is the member that
+    assigns log indexes. If an entry is not the leader's next proposal, a no-op is logged in its place. If the
+    next entry is missing, the leader asks its peers for it. Finally, lost proposals are scheduled to be
+    submitted again."""
     log = s.log
     while (buffered := s.held.get(log.last + 1)) is not None:
         ticket, entry = buffered
@@ -213,9 +216,9 @@ def append_and_fill_gaps(s: State, lead: LeaderState) -> None:
 
 
 def on_gap_reply(s: State, lead: LeaderState, m: Message) -> None:
-    """Handles a peer's reply to the leader's request for missing entries. If even the sequencer, which
-    numbered and distributed the entries, lacks them, then probably no replica has them. The leader then fills
-    the gap with no-ops."""
+    """Handles a peer's reply to the leader's request for missing entries. The sequencer numbered and
+    distributed those entries. So if even the sequencer lacks them, probably no replica has them, and the
+    leader fills the gap with no-ops."""
     if m.entries:
         on_ordered(s, m)
     elif m.sender == lead.sequencer and m.index == s.log.last:
@@ -233,8 +236,8 @@ def give_up_gap(s: State, lead: LeaderState) -> None:
 
 def _log_no_op(s: State, lead: LeaderState) -> None:
     """Appends a no-op to the leader's log, in place of an entry that was lost or out of order. Other members
-    may have logged the original entry at this index, so their later entries count towards a commit only once
-    they have replaced it by the no-op."""
+    may have logged the original entry at this index. A member's later entries count towards a commit only
+    after it has replaced that entry with the no-op."""
     s.log.append(Entry(s.term, Index(s.log.last + 1), EntryKind.NO_OP, b""))
     s.no_op_count += 1
     s.uncommitted_bytes += ENTRY_OVERHEAD_BYTES

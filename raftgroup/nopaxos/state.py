@@ -32,13 +32,14 @@ messages are based on this value."""
 
 
 class Report(NamedTuple):
-    """The summary of its log that a replica sends to the candidate during a view change."""
+    """A summary of a replica's log. The replica sends it to the candidate during a view change."""
 
     view: Term
     """The view of the log's last entry."""
     firm: Index
-    """The last slot that is committed, holds a no-op, or begins the view. Up to this slot, the log equals
-    that of the view's leader. Later slots came from the sequencer. Invariant: ``commit <= firm <= last``."""
+    """The last log index that is committed, holds a no-op, or begins the view. Up to this index, the log
+    equals the log of the view's leader. Later entries came directly from the sequencer. Invariant: ``commit
+    <= firm <= last``."""
     last: Index
     commit: Index
     declines: bool = False
@@ -71,8 +72,9 @@ class Member:
         """The last slot up to which the member's log is durable and equal to the leader's. It never
         decreases."""
         self.logged = Index(0)
-        """The last durable slot that the member has reported while it had all of the leader's no-ops. It may
-        be beyond the end of the leader's log. Each new no-op resets it to 0."""
+        """The last durable log index that the member has reported. A report counts only if the member had all
+        of the leader's no-ops. The index may be beyond the end of the leader's log. Each new no-op resets it
+        to 0."""
         self.is_up = False
         """Whether the member has reported where its log ends, and is still connected."""
         self.active = True
@@ -92,7 +94,8 @@ class Member:
         """How many COPY messages in a row have timed out."""
         self.needs_snapshot = False
         self.snapshot = Index(0)
-        """The last slot of the snapshot that is being sent; 0 if none is."""
+        """The last log index of the snapshot that is being sent to the member, or 0 if no snapshot is being
+        sent."""
 
 
 class LeaderState:
@@ -130,7 +133,8 @@ class LeaderState:
         self.first: Final = first
         """The slot of the empty entry with which the view begins."""
         self.firm = first
-        """The last slot that members cannot get from the sequencer: ``first``, or a no-op."""
+        """The last log index whose entry only the leader can supply, because it did not come from the
+        sequencer. It is the index of the latest no-op, or ``first`` if there is none."""
         self.is_sealed = False
         """Whether a change of membership was proposed in this view. No proposal may follow that change in the
         same view."""
@@ -148,8 +152,9 @@ class LeaderState:
         """The number of the current submission attempt. It grows whenever lost proposals are submitted
         again."""
         self.echo_slot = self.echo_ticket = 0
-        """The last slot and the next ticket in the sequencer's latest reply to the current attempt. Once the
-        log reaches ``echo_slot``, each ticket below ``echo_ticket`` that is not in the log was lost."""
+        """Two numbers from the sequencer's latest reply to the current attempt: the last log index that it
+        assigned, and the next ticket that it expects. When the log reaches ``echo_slot``, it should contain
+        all tickets below ``echo_ticket``. Any missing ticket was lost."""
         self.stalled_ticks = 0
         """The ticks since a pending proposal last entered the log. The count restarts when ``has_lost``
         becomes true."""
@@ -214,14 +219,16 @@ class State(CommonState):
         self.writes: Final[deque[tuple[Term, Index]]] = deque()
         """The last entry of each write that is not synced yet."""
         self.rewrites_pending = 0
-        """How many more writes must be synced before all replaced entries are overwritten in the store."""
+        """The number of further writes that must be synced before the store holds no old version of a
+        replaced entry."""
 
         # The log in this view.
         self.matched = self.commit
-        """The last slot up to which this log is known to equal the leader's log or, on a candidate, the log
-        of ``source``."""
+        """The last log index up to which this log is known to equal the leader's log. On a candidate, the
+        comparison is with the log of ``source`` instead."""
         self.no_op_count = UNKNOWN
-        """The number of this view's no-ops in the log. After the last no-op, ``ticket == slot - skipped``.
+        """The number of this view's no-ops in the log. After the last no-op, ``ticket == slot -
+        no_op_count``.
 
         It is ``UNKNOWN`` until the whole log was compared with the leader's. Until then the replica logs no
         entries from the sequencer.
@@ -235,19 +242,20 @@ class State(CommonState):
 
         # State for the role of sequencer.
         self.start_view: Final = self.term
-        """The view in which this replica started. It must not be that view's sequencer, because it may have
-        assigned slots before its restart, and no longer knows which."""
+        """The view that this replica had stored when it started. The replica must not act as that view's
+        sequencer. It may have assigned log indexes before its restart, and no longer knows which."""
         self.counter = 0
         """The last slot that this replica has assigned as the sequencer; 0 if it has assigned none."""
 
         # View changes.
         self.trusted = NOBODY
         """The leader or candidate that this replica currently supports. ``elapsed`` counts the ticks since
-        the last message from it."""
+        that replica's last message."""
         self.suspecting_members: dict[ReplicaId, bool] = {}
-        """The members that suspect the leader, too."""
+        """The members that agree that the leader has failed."""
         self.highest_reported_view = Term(0)
-        """The highest view that a member has reported when it agreed that the leader is lost."""
+        """The highest view that any member has reported in a SUSPECT_REPLY, the message with which it agrees
+        that the leader has failed."""
         self.quick_suspects = 0
         """How many more times this replica may repeat its SUSPECT messages at short intervals."""
         self.failures = 0
@@ -257,11 +265,11 @@ class State(CommonState):
         """The replica whose log a candidate merges into its own."""
         self.is_fetching = False
         self.fetched = self.fetched_until = 0
-        """The slot after which this replica last sent entries to a candidate, and the tick until which those
-        entries count as in flight."""
+        """These describe the entries that this replica last sent to a candidate. ``fetched`` is the log index
+        just before those entries. ``fetched_until`` is the tick until which they count as in flight."""
         self.replaced_sequencer = NOBODY
-        """The sequencer that is being replaced. The candidate asks it for its report last, because the first
-        voter to report becomes the next sequencer."""
+        """The sequencer that is being replaced. The candidate asks this member for a report after all other
+        members, because the first voter to report becomes the next sequencer."""
         self.avoided_sequencers: frozenset[ReplicaId] = frozenset()
         """The members that the driver has asked not to choose as the sequencer."""
 
@@ -281,8 +289,8 @@ def become_follower(s: State) -> None:
 
 
 def enter_view(s: State, view: Term) -> None:
-    """Makes the replica a follower in the later view ``view``. From now on it ignores the entries that an
-    earlier view's sequencer (the member that assigns log indexes) sends."""
+    """Makes the replica a follower in the later view ``view``. From now on, the replica ignores entries from
+    the sequencers of earlier views. A sequencer is the member that assigns log indexes."""
     become_follower(s)
     s.term, s.vote, s.term_unsynced = view, NOBODY, True
     s.matched, s.no_op_count, s.leader_last, s.acknowledge, s.counter = s.commit, UNKNOWN, Index(0), False, 0
@@ -317,10 +325,10 @@ def merge_entries(s: State, entries: Sequence[Entry], commit: Index) -> None:
     ``commit``. Both logs must be known to match before the first entry:
     ``entries[0].index <= s.matched + 1``.
 
-    The log is truncated only where it differs, which loses no committed entry. A view's sequencer assigns
-    each log index once, so two entries of the same view and index differ only if the leader has logged a
-    no-op in place of a proposal. The leader logs its proposals strictly in order, so it has not committed the
-    proposals that follow the replaced one in this log.
+    The log is truncated only where it differs. That loses no committed entry, for this reason. A view's
+    sequencer assigns each log index once. So two entries with the same view and index differ only if the
+    leader has logged a no-op in place of a proposal. The leader logs its proposals strictly in order. So the
+    entries that follow the replaced proposal in this log cannot be committed.
     """
     log = s.log
     for position, entry in enumerate(entries):
@@ -350,14 +358,14 @@ def slice_after(s: State, previous: int) -> Sequence[Entry]:
 
 
 def ticks_to_send(entries: Sequence[Entry]) -> int:
-    """The ticks after which a message with these entries counts as lost. Larger messages get more time,
-    because resending them early would saturate a slow link."""
+    """Returns the number of ticks after which a message with these entries counts as lost. Larger messages
+    get more time, because resending them early would saturate a slow link."""
     return 1 + sum([len(entry.data) for entry in entries]) // BYTES_PER_TICK
 
 
 def find_last_of_kind(s: State, kinds: tuple[int, ...], after: Index, until: Index) -> Index:
-    """The last log index with ``after < index <= until`` whose entry has one of ``kinds``; ``after`` if there
-    is none."""
+    """Returns the last log index whose entry has one of ``kinds``, within ``after < index <= until``. Returns
+    ``after`` if there is no such entry."""
     last_slot = after
     while after < until:
         for entry in s.log.slice(Index(after + 1), Index(until + 1), s.config.append_bytes_max):

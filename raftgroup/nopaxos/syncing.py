@@ -1,8 +1,9 @@
 """Keeps the followers in sync with the leader. Followers report what they have logged. The leader sends the
-entries that they lack, commits, and sends the commit index with its heartbeats. A follower at which clients
-are waiting gets the commit index at once.
+entries that they lack, commits, and sends the commit index with its heartbeats. If clients are waiting at a
+follower, that follower gets the commit index at once.
 
-One kind of message, COPY, brings a follower a new view's log, a no-op, or the slots of a gap.
+The leader sends entries in COPY messages. It uses them for three things: a new view's log, a no-op, and
+entries that a follower has missed.
 """
 
 from __future__ import annotations
@@ -53,8 +54,8 @@ def acknowledge(s: State) -> None:
 
 
 def accept_match(s: State, match: Index, commit: Index) -> None:
-    """Records the leader's statement that this log equals the leader's up to ``match``, and advances the
-    commit index within the matching part."""
+    """Records the leader's claim that this log equals the leader's log up to the index ``match``. Advances
+    the commit index to ``commit``, but not beyond the matching part."""
     if match > s.log.last:
         raise lost_entries_error(s.id, s.log.last, match)
     s.matched = max(s.matched, match)
@@ -76,8 +77,8 @@ def on_copy(s: State, m: Message) -> None:
 
 
 def on_heartbeat(s: State, m: Message) -> None:
-    """Handles a heartbeat on a follower: advances the commit index, and reports where this log ends if the
-    leader does not know it to be complete."""
+    """Handles a heartbeat on a follower. Advances the commit index. If the heartbeat shows that the leader
+    does not know this log to be up to date, schedules a report of where the log ends."""
     follow_sender(s, m)
     accept_match(s, m.hint, m.commit)
     s.leader_last = max(s.leader_last, m.index)
@@ -91,15 +92,16 @@ def on_heartbeat(s: State, m: Message) -> None:
 
 
 def on_logged(s: State, lead: LeaderState, p: Member, m: Message) -> None:
-    """Handles a member's report of how far its log is durable. Members get most entries from the sequencer,
-    which assigns log indexes, and the leader may have replaced some of them by no-ops. So these entries count
-    towards a commit only if the member has all of the leader's no-ops."""
+    """Handles a member's report of how far its log is durable. A member gets most entries directly from the
+    sequencer, which assigns log indexes. The leader may have replaced some of those entries with no-ops. So
+    the reported entries count towards a commit only if the member also has all of the leader's no-ops."""
     p.active = p.is_up = True
     p.match, p.is_awaited = max(p.match, m.commit), m.hint == 1
     if m.context == s.no_op_count + 1:
         p.logged = max(p.logged, m.index)
         if p.id == lead.sequencer and m.index > lead.last_sequenced:
-            # The sequencer sent ORDERED for these slots before this report, so the ORDERED message was lost.
+            # The sequencer sent an ORDERED message for these log indexes before it sent this report. That
+            # message has not arrived, so it was lost.
             lead.last_sequenced = m.index
             append_and_fill_gaps(s, lead)
     p.wants_copy = m.reject or p.match < lead.firm
@@ -114,9 +116,9 @@ def resume_replication(s: State, p: Member) -> None:
 
 
 def advance_commit(s: State, lead: LeaderState) -> None:
-    """Commits the entries that are durable on a majority, provided that they include the current view's first
-    entry. Completes a leadership transfer once the new leader has the whole log, and all of it is
-    committed."""
+    """Advances the commit index to the last entry that is durable on a majority, provided that this includes
+    the current view's first entry. Also completes a leadership transfer, once the successor has the whole log
+    and the whole log is committed."""
     last = s.log.last
     for p in lead.peers:
         p.match = max(p.match, min(p.logged, last))
@@ -133,8 +135,9 @@ def hand_over(s: State, p: Member) -> None:
 
 
 def may_copy(s: State, p: Member) -> bool:
-    """Whether the leader should send the member entries from its own log now: the member lacks entries and
-    has asked for them, needs no snapshot, and no earlier message with such entries is in flight."""
+    """Whether the leader should now send the member ``p`` entries from its own log, in a COPY message. The
+    member must lack entries, must have asked for them, and must not need a snapshot. No earlier COPY message
+    may be in flight."""
     is_link_free = not p.copy_ticks or p.match >= p.last_copied
     return p.wants_copy and is_link_free and p.match < s.log.last and not p.needs_snapshot
 
@@ -167,10 +170,10 @@ def send_copy(s: State, lead: LeaderState, p: Member) -> None:
 
 
 def send_heartbeats(s: State, lead: LeaderState) -> None:
-    """Sends every member a heartbeat. A member that has replied since the leader last checked its quorum need
-    not reply again, unless reads wait or proposals are slow to reach the log. Slow proposals suggest a
-    saturated link, on which a reply that is requested only after one quorum check may come too late for the
-    next."""
+    """Sends every member a heartbeat. A member that has replied since the last quorum check normally need not
+    reply again. It must reply if reads are waiting, or if proposals are slow to reach the log. Slow proposals
+    suggest a saturated link. On such a link, a reply that is requested after one quorum check may arrive too
+    late for the next check."""
     context = s.reads.newest()
     is_prompt = not context and lead.stalled_ticks <= s.config.heartbeat_ticks
     for p in lead.peers:
@@ -178,8 +181,9 @@ def send_heartbeats(s: State, lead: LeaderState) -> None:
 
 
 def needs_commit_update(s: State, p: Member) -> bool:
-    """Returns whether the member ``p`` should be sent the commit index now: clients are waiting at that
-    member, and it has committed entries that it does not yet know to be committed."""
+    """Returns whether the leader should send the member ``p`` the commit index now. That is the case if
+    clients are waiting at the member, and the member stores entries that it does not yet know to be
+    committed."""
     return p.is_awaited and p.sent_commit < s.commit and p.sent_commit < p.match
 
 
@@ -232,8 +236,8 @@ def _confirm_reads(s: State, lead: LeaderState) -> None:
 
 
 def _compute_quorum_value(s: State, lead: LeaderState, get_value: Callable[[Member], int]) -> int:
-    """The highest value of ``get_value(member)``, such as a log index, that a majority of the voters has
-    reached."""
+    """Returns the highest value that a majority of the voters has reached. ``get_value`` returns one member's
+    value, such as its last matching log index."""
     members, membership = lead.members, s.membership
     return joint_index(
         [get_value(members[voter]) for voter in membership.incoming],

@@ -1,10 +1,11 @@
 """View changes, which replace the leader, the sequencer or the members.
 
-View *v* belongs to voter *v* mod *n*. A voter that suspects the leader, and finds that a majority agrees,
-begins its own next view. The others stop logging, and report their logs. The candidate merges the logs of the
-newest view into its own log. It first takes the log with the highest firm slot (see ``Report.firm``), so that
-no-ops win, and then the further slots of the longest log. It begins the view with an empty entry, and chooses
-the sequencer.
+View *v* belongs to voter *v* mod *n*. A voter that suspects the leader asks the others whether they agree. If
+a majority does, the voter becomes the candidate for the next view that belongs to it. The other voters stop
+logging, and report their logs. The candidate merges the logs of the newest view into its own log. It first
+takes the log with the highest ``Report.firm``, so that the previous leader's no-ops override the entries that
+they replaced. It then adds the remaining entries of the longest log. It begins the view with an empty entry,
+and chooses the sequencer.
 """
 
 from __future__ import annotations
@@ -41,7 +42,8 @@ from quorate.raftgroup.types import (
 )
 
 UNAPPLIED_MAX: Final = 256
-"""A candidate with more unapplied committed entries than this applies them before it becomes leader."""
+"""If a candidate has more than this many committed entries still to apply, it applies them before it becomes
+leader."""
 
 # --- Suspecting ---------------------------------------------------------------------------------------
 
@@ -61,8 +63,9 @@ def suspect_leader(s: State) -> None:
 
 
 def on_suspect(s: State, m: Message) -> None:
-    """Replies to a voter that suspects the leader, if this replica agrees. It does not agree if it is a
-    leader or candidate itself, or has recently heard from another leader or candidate."""
+    """Replies to a voter that suspects the leader, but only if this replica agrees. This replica disagrees if
+    it is a leader or candidate itself, or if it has recently heard from a leader or candidate other than the
+    sender."""
     has_live_leader = s.trusted not in (NOBODY, m.sender) and s.elapsed < s.config.election_ticks
     if not has_live_leader and s.role not in (Role.LEADER, Role.CANDIDATE):
         s.messages.append(Message(MessageKind.SUSPECT_REPLY, s.id, m.sender, Term(0), hint=Index(s.term)))
@@ -86,8 +89,8 @@ def on_timeout_now(s: State, m: Message) -> None:
     ``m`` asks for it. The sender is either a leader that transfers its leadership, or a candidate that gives
     up because its log is too far behind this replica's log.
 
-    This replica becomes a candidate even if an entry in its log has removed it from the group. It may be
-    the only reachable replica that has that entry, so that the others can get the entry from nowhere else."""
+    This replica becomes a candidate even if an entry in its log has removed it from the group. It may be the
+    only reachable replica that has that entry, and the others need to get the entry from it."""
     accept_match(s, m.hint, m.commit)
     _become_candidate(s, NOBODY)
 
@@ -96,9 +99,9 @@ def on_timeout_now(s: State, m: Message) -> None:
 
 
 def change_view(s: State, replaced_sequencer: ReplicaId = NOBODY) -> None:
-    """Begins a view change with this replica as the candidate. A replica that is no voter becomes a follower
-    instead. ``replaced_sequencer`` is the previous sequencer, which assigns log indexes, if it should not get
-    that role again."""
+    """Begins a view change with this replica as the candidate. A non-voter becomes a follower instead. To
+    keep the previous sequencer (the member that assigns log indexes) from getting that role again, pass it as
+    ``replaced_sequencer``."""
     if s.id in s.voters:
         _become_candidate(s, replaced_sequencer)
     else:
@@ -116,8 +119,9 @@ def _become_candidate(s: State, replaced_sequencer: ReplicaId) -> None:
 
 
 def request_reports(s: State) -> None:
-    """On a candidate: asks the voters for summaries of their logs, once the new view is durable, and repeats
-    any unanswered request for missing entries. The requests also restart the voters' election timers."""
+    """On a candidate: asks the voters for summaries of their logs. The requests are sent once the new view is
+    durable, and they also restart the voters' election timers. If a request for missing entries is still
+    unanswered, it is repeated."""
     for voter in sorted(s.voters - {s.id, s.replaced_sequencer}):
         s.messages_after_sync.append(Message(MessageKind.VIEW_REQUEST, s.id, voter, s.term))
     s.replaced_sequencer, s.is_fetching = NOBODY, False
@@ -125,9 +129,9 @@ def request_reports(s: State) -> None:
 
 
 def on_view_request(s: State, m: Message) -> None:
-    """Reports this replica's log to the candidate, once the log and the new view are durable. During a change
-    of membership, two voters may be candidates for the same view, so a replica reports to only one candidate
-    in each view."""
+    """Sends the candidate a summary of this replica's log. The report is sent once the log and the new view
+    are durable. A replica reports to only one candidate in each view, because two voters may be candidates
+    for the same view during a change of membership."""
     if s.vote in (NOBODY, m.sender) and s.leader == NOBODY:
         become_follower(s)
         s.vote = s.trusted = m.sender
@@ -159,8 +163,9 @@ def on_view_report(s: State, m: Message) -> None:
 
 
 def continue_view_change(s: State) -> None:
-    """Takes a candidate's next step in a view change. Once a majority of the voters has reported its logs,
-    the candidate fetches the entries that it lacks from them, and then becomes the leader."""
+    """Takes a candidate's next step in a view change. The candidate waits until a majority of the voters have
+    reported on their logs. It then fetches its missing entries from those voters, and finally becomes the
+    leader."""
     if s.role != Role.CANDIDATE or s.is_fetching:
         return
     if joint_vote(s.membership, dict.fromkeys([s.id, *s.reports], True)) != Vote.WON:
@@ -174,8 +179,8 @@ def continue_view_change(s: State) -> None:
 
 
 def _choose_fetch_source(s: State) -> ReplicaId:
-    """During a view change: returns the replica from which the candidate must fetch entries next, or
-    ``NOBODY`` if it has all that it needs. Sets ``s.matched`` to the log index after which to fetch."""
+    """Returns the replica from which a candidate must fetch entries next, or ``NOBODY`` if the candidate has
+    all entries that it needs. Also sets ``s.matched`` to the log index after which to fetch."""
     local_report = best_report = make_own_report(s)
     source = NOBODY
     for replica, report in s.reports.items():
@@ -193,8 +198,8 @@ def _choose_fetch_source(s: State) -> ReplicaId:
 
 
 def _has_unapplied_membership(s: State) -> bool:
-    """Whether the candidate may have a committed change of membership still to apply. It must not lead before
-    it has applied that change, because the change may alter which voters form a majority."""
+    """Whether the candidate's log may contain a committed but unapplied change of membership. The candidate
+    must apply such a change before it leads, because the change may alter which voters form a majority."""
     if s.commit - s.applied > UNAPPLIED_MAX:
         return True
     return find_last_of_kind(s, (EntryKind.MEMBERSHIP,), s.applied, s.commit) > s.applied
@@ -230,12 +235,12 @@ def on_fetched(s: State, m: Message) -> None:
 
 
 def _choose_sequencer(s: State) -> ReplicaId:
-    """Chooses the sequencer of the new view: the first voter that answered the candidate, unless the driver
-    wants to avoid that voter or the voter has declined the role.
+    """Chooses the sequencer of the new view. It is the first voter that answered the candidate, skipping
+    voters that the driver wants to avoid and voters that have declined the role.
 
-    If there is none, the candidate takes the role itself, rather than wait for a voter that may be down. So
-    one view change always gets rid of an avoided sequencer. A candidate that is no voter cannot do that,
-    because it hands its leadership to the sequencer.
+    If no such voter has answered, the candidate takes the role itself, rather than wait for a voter that may
+    be down. So one view change always gets rid of an avoided sequencer. A candidate that is not a voter
+    cannot take the role, because it must hand its leadership over to the sequencer.
     """
     voters = [voter for voter in s.reports if voter in s.membership.incoming]
     for voter in voters:

@@ -1,8 +1,9 @@
-"""Ends the blocking calls that wait for overdue requests; see ``router/client/overdue.py``.
+"""Cancels blocking calls whose requests have gone unanswered for too long; see ``router/client/overdue.py``.
 
-Calls set no timers. While any call runs, one task polls all requests. A request knows the calls that wait
-for it from the context variable ``WAITERS``. A call that waits for its turn has no request yet, so its time
-runs while an earlier call in its lane (the same thread and primitive) gets no answer.
+Calls set no timers. While any call runs, one task polls all requests. The context variable ``WAITERS`` tells
+each request which calls are waiting for it. The calls of one thread on one primitive form a *lane*, and run
+in order. A call that is queued in its lane has no request yet. Its timeout runs while an earlier call in that
+lane gets no answer.
 """
 
 from __future__ import annotations
@@ -31,11 +32,12 @@ class CallTimeout:
         self._calls: Final[set[Call]] = set()
         self._is_polling = False
         self._stalled_seconds: dict[Call, float] = {}
-        """For each call, the seconds for which its lane (the calls of its thread on its primitive) has had no
-        answer."""
+        """For each call, how many seconds its lane has gone without an answer. A lane consists of the calls
+        of one thread on one primitive."""
         self._timed_out_lanes: set[object] = set()
-        """The lanes in which the last poll timed out a call. They still count as unanswered: the next call in
-        such a lane sends a new request, but has already waited just as long."""
+        """The lanes in which the last poll timed out a call. A lane consists of the calls of one thread on
+        one primitive. These lanes still count as unanswered. The next call in such a lane sends a new
+        request, but it has already waited as long as the call that timed out."""
         driver.has_call_timeout = True
 
     def begin(self, call: Call) -> None:

@@ -37,29 +37,31 @@ def connect(
 
     ``with quorate.blocking.connect() as client:`` closes the client at the end of the block, and so does
     :meth:`Client.close`. Otherwise it is closed when the program exits, after its ``atexit`` handlers, or
-    once nothing refers to it and it holds nothing. Closing releases everything that the client holds.
+    when it is no longer referenced and holds no grants. Closing releases everything that the client holds.
 
     ``timeout=`` limits a whole call, with all its round trips. With 0, the call raises TimeoutError instead
-    of waiting for another client, and the cluster has 2 seconds to answer. The timeout of an iterator
-    limits each wait for an item, and the iterator stays usable after it.
+    of waiting for another client, and the cluster has 2 seconds to answer. An iterator's timeout limits each
+    wait for an item. The iterator stays usable after a timeout.
 
     ``call_timeout`` applies to each call without ``timeout=``. The call raises TimeoutError if the cluster
-    leaves one of its requests unanswered for that many seconds. An ``acquire``, a ``take`` or a watch still
-    waits for other clients as long as its groups answer, and notices an outage within twice that time.
-    ``call_timeout`` does not apply to ``every``, to a submitted ``each``, or to the end of a ``with`` block,
-    which waits at most until its lease ends. Choose a few seconds, so that calls outlast an election.
+    leaves one of its requests unanswered for that many seconds. An ``acquire``, a ``take`` or a watch may
+    still wait longer for other clients, as long as its Raft groups respond. Such a call notices an outage
+    within twice the ``call_timeout``. ``call_timeout`` does not apply to ``every``, to a submitted ``each``,
+    or to leaving a ``with`` block. Leaving a block waits at most until the block's lease ends. Choose a few
+    seconds, so that calls outlast an election.
 
-    A call that acquires something leaves nothing behind if a signal handler raises in it, as Celery's soft
-    time limit does, or if another thread closes the client. A handler that raises as a ``with lock:`` block
-    begins or ends still releases the lock. But if it raises between ``acquire()`` and the ``with`` or
-    ``try`` that follows, the lock stays held until the client is closed.
+    A signal handler may raise an error during a call, as Celery's soft time limit does. If that call was
+    acquiring something, such as a lock, nothing stays held. The same is true if another thread closes the
+    client. If the handler raises just as a ``with lock:`` block begins or ends, the lock is still released.
+    But if the handler raises between ``acquire()`` and the ``with`` or ``try`` that follows, the lock stays
+    held until the client is closed.
 
     A signal handler may use the client, and close it. If the signal has interrupted a future's
     ``result()``, ``wait`` or ``as_completed``, a call may raise RuntimeError, and ``close()`` may return
     before it is done.
 
     Validators of typed values run in the client's thread, with the caller's context variables. They must
-    not call the client, or use what belongs to a thread, such as a database connection. The client refuses
+    not call the client, or use thread-bound resources, such as a database connection. The client refuses
     to start under gevent and eventlet, also after ``patch_all(thread=False)``.
 
     Raises ValueError for an invalid URL or number, and for certificates or a token that cannot be
@@ -97,7 +99,8 @@ def fail_client(client: Client, error: Exception) -> None:
 
 
 def is_refused(client: Client) -> bool:
-    """Returns whether no node is connected, and every address refused the last connection attempt."""
+    """Returns True if the client is not connected to any node, and the last connection attempt to every
+    address was refused."""
     return bool(client.failures) and client._sessions.thread.client.driver.core.node_requests.is_refused
 
 

@@ -1,5 +1,6 @@
 """Detects environments in which the client's thread would not run: gevent, eventlet, and uWSGI without
-threads. Debuggers and tracers only wrap the start of threads, so they pass these checks."""
+threads. Debuggers and tracers are not rejected: they wrap the function that starts threads, but the threads
+stay real."""
 
 from __future__ import annotations
 
@@ -12,10 +13,12 @@ from typing import Any
 
 
 def check_threads() -> None:
-    """Raises RuntimeError if threads are green, or if waits for sockets switch between green threads."""
+    """Raises RuntimeError if a library has replaced threads with green threads, or has patched sockets or
+    ``select`` to switch between green threads."""
     if not _are_threads_real():
         raise _monkey_patch_error("threads", _thread.start_new_thread)
-    # With `patch_all(thread=False)`, greenlets share one real thread, and a call would stop them all.
+    # With `patch_all(thread=False)`, all greenlets share one real thread, so one blocking call would stop
+    # them all.
     for name, implementation in (("sockets", socket.socket), ("select", select.select)):
         if _get_package_name(implementation) in ("gevent", "eventlet"):
             raise _monkey_patch_error(name, implementation)
@@ -46,8 +49,8 @@ def _monkey_patch_error(name: str, implementation: object) -> RuntimeError:
 
 
 def check_uwsgi() -> None:
-    """Raises RuntimeError inside a uWSGI server that lets no other thread run between requests. Starting a
-    test thread would not detect that: threads do run during a request."""
+    """Raises RuntimeError inside a uWSGI server that does not let background threads run between requests.
+    Starting a test thread would not detect this, because threads do run during a request."""
     try:
         uwsgi: Any = import_module("uwsgi")  # There is such a module only inside uWSGI.
     except ImportError:

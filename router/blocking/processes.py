@@ -1,6 +1,7 @@
-"""Ends the sessions of blocking clients when the process exits, and leaves them to the parent at a fork.
+"""Ends the sessions of blocking clients when the process exits. After a fork, the child process leaves the
+existing sessions to its parent.
 
-Importing this module registers the handlers for both.
+Importing this module registers the handlers for exit and fork.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ from quorate.router.client.driver import leave_to_parent
 from quorate.router.clocks import steady_seconds
 
 EXIT_SECONDS: Final = 3.0
-"""How long the exit of the interpreter waits for sessions to end. Ending a session takes one more second at
+"""How long the exiting interpreter waits for sessions to end. Ending a session takes one more second at
 most."""
 _CLOSER_THREAD_NAME: Final = "quorate closer"
 _FINALIZER_PRIORITY: Final = -100
@@ -32,7 +33,7 @@ _FINALIZER_PRIORITY: Final = -100
 
 
 class Running(Protocol):
-    """The thread of a client, with its session."""
+    """The interface of a running client thread, which owns a session."""
 
     def stop_at_exit(self) -> None:
         """Begins to end the session."""
@@ -41,11 +42,12 @@ class Running(Protocol):
         """Waits up to ``seconds`` for the thread to end."""
 
     def abandon(self) -> None:
-        """Gives up the session in a forked child, so that the parent process keeps it."""
+        """Abandons the session in a forked child process, without ending it, because the parent process still
+        uses it."""
 
 
 class Renewable(Protocol):
-    """A client that a forked process can use."""
+    """The interface of a client that can start a new session in a forked process."""
 
     def renew(self) -> None:
         """Prepares a session for the forked process."""
@@ -60,7 +62,7 @@ _fork_check_lock: Final = threading.Lock()
 
 
 def _stop_all() -> None:
-    """Ends all sessions when the process exits, and only daemon threads are left."""
+    """Ends all sessions. Called at process exit, when only daemon threads are left."""
     check_for_fork()
     threads = list(running_threads)
     for thread in threads:
@@ -73,7 +75,7 @@ def _stop_all() -> None:
 
 def _stop_in_worker(**_: object) -> None:
     """Ends all sessions when a worker process exits. If non-daemon threads are still running, the sessions
-    end only after those threads, so that their calls keep working."""
+    stay open until those threads have finished, so that their calls keep working."""
     if _list_program_threads():
         threading.Thread(target=_stop_after_threads, name=_CLOSER_THREAD_NAME, daemon=False).start()
     else:
@@ -143,7 +145,8 @@ def _preload_modules() -> None:
     anyio.get_available_backends()
     import_module("encodings.idna")
     import_module("quorate.primitives.transactions.transaction")
-    encode_user_value(datetime.now(UTC))  # cbor2 then imports the modules of all classes that it knows.
+    # Encoding a datetime makes cbor2 import the modules of all classes that it supports.
+    encode_user_value(datetime.now(UTC))
 
 
 _preload_modules()

@@ -1,8 +1,9 @@
-"""A second connection to a node, on which the calling thread waits for its own answer. Nodes call it *spare*.
+"""A second connection to a node, on which the calling thread waits for its own answer. The node's code calls
+this a *spare* connection.
 
-A signal handler may raise anything in that thread, also an ``OSError``, and the program must get it. So the
-thread waits only in ``poll``, where nothing is caught. An error is attributed to the socket only if the
-socket is really broken.
+A signal handler may raise any exception in the calling thread, even an ``OSError``, and that exception must
+reach the program. So the thread waits only in ``poll``, outside any ``except`` clause. An error is attributed
+to the socket only if the socket is really broken.
 """
 
 from __future__ import annotations
@@ -63,8 +64,8 @@ class ReadConnection:
         self, address: str, identity: tuple[str, Credentials | None, TokenSource | None], cluster_id: bytes
     ) -> bool:
         """Connects to the node that the session has dialled as ``address``. Returns whether that succeeded. A
-        failure is not reported here: either the session has the same problem and reports it, or it works
-        without this connection."""
+        failure is not reported here. If the session has the same problem, the session reports it. Otherwise
+        the client works without this connection."""
         name, credentials, tokens = identity
         with trio.move_on_after(DIAL_SECONDS), suppress(OSError, PermissionDenied, ProtocolError, UseSession):
             token = "" if tokens is None else tokens.token_for(address)
@@ -113,7 +114,7 @@ class ReadConnection:
             for kind, payload in self._protocol.receive(self._receive()):
                 if kind == wanted_kind:
                     wanted_payload = payload
-                # Ignore these: the session gets them too.
+                # Ignore LEADERS and MAP frames, because the session's connection receives them too.
                 elif kind not in (FrameKind.LEADERS, FrameKind.MAP):
                     raise UseSession
         except ProtocolError as error:

@@ -1,6 +1,6 @@
 """Pauses the client's thread between calls in a uWSGI process that will fork workers.
 
-uWSGI forks without taking the GIL. If another thread holds it or waits for it at that moment, the
+uWSGI forks without taking the GIL. If another thread holds the GIL or waits for it at that moment, the forked
 worker hangs. A client that holds nothing has no lease to renew, so its thread can pause until the next call.
 """
 
@@ -68,8 +68,8 @@ class ThreadParker:
 
     def _park_if_idle(self, parked_lock: Lock, wake_lock: Lock) -> None:
         if self._is_idle():
-            # Do both steps in one call of C code, so that the caller gets the GIL only after this thread has
-            # stopped competing for it.
+            # Release one lock and acquire the other within a single call of C code. Then the caller gets the
+            # GIL only after this thread has stopped competing for it.
             list(map(methodcaller("__call__"), (parked_lock.release, wake_lock.acquire)))
         else:
             warn_of_forks()

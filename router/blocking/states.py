@@ -1,23 +1,24 @@
-"""The states of a blocking call. As in h11, each side has a state machine, given by tables.
+"""The states of a blocking call. As in h11, tables define the transitions. There are two state machines: one
+for the call's work, and one for its outcome.
 
-The *work* belongs to the client's thread::
+Only the client's thread changes the state of the *work*::
 
     NEW ──▶ RUNNING ──▶ OVER ──▶ WITHDRAWING ──▶ WITHDRAWN
      │                   └──────────────────────────▲
      └──────────────────────────────────────────────┘
 
-The *outcome* goes to exactly one side, and the first event decides::
+The caller either takes the *outcome* or gives it up. Whichever event comes first decides::
 
     TAKEN ◀── OFFERED ──▶ GIVEN_UP
 
-One rule joins the two. Once the work is over, the client acknowledges the call's grants if the outcome is
-taken, and withdraws them if it is given up.
+One rule connects the two state machines. Once the work is over, the client acknowledges the call's grants if
+the caller has taken the outcome. It withdraws the grants if the caller has given up.
 
-Each event is a table from the old state to the new one; it cannot happen in a state that the table lacks.
-``call.fate = TAKE[call.fate]`` is atomic without a lock, which a signal handler could not share: Python
-switches threads and runs handlers only where a function is called or a loop begins again. That is why states
-are strings. Hashing an ``Enum`` calls a function. This relies on the GIL, so free-threaded builds of Python
-are not supported.
+Each event is a dict that maps the old state to the new state. An event cannot happen in a state that its dict
+lacks. Transitions use no lock, because a signal handler could deadlock on it. ``call.fate = TAKE[call.fate]``
+is atomic anyway: Python switches threads and runs signal handlers only at a function call or at the start of
+a loop iteration. For the same reason, states are strings, since hashing an ``Enum`` would call a function.
+This relies on the GIL, so free-threaded builds of Python are not supported.
 """
 
 from __future__ import annotations

@@ -48,7 +48,7 @@ class Transacting(Remote):
         are not part of the transaction.
 
         ``timeout`` covers all runs, but does not interrupt the function's own code. With 0, the function runs
-        once. In all other respects, this method works like that of the async client."""
+        once. In all other respects, this method works like the async client's ``atomically``."""
         if self._is_submitting:
             raise TypeError("atomically runs its function in the calling thread: call it directly")
         if isgeneratorfunction(function) or isasyncgenfunction(function):
@@ -135,7 +135,7 @@ class Transacting(Remote):
         """Runs up to 64 calls atomically, all of them or none, and returns the result of each. A step is
         ``quorate.step(method, *arguments, **options)``, or the tuple ``(method, *arguments)``. With
         ``across_groups``, the primitives need not be co-located. In all other respects, this method works
-        like that of the async client."""
+        like the async client's ``transact``."""
         inner_steps = [self._to_async_step(to_step(one)) for one in steps]
         if across_groups:
             turn = make_transaction_turn(one.method for one in inner_steps)
@@ -184,7 +184,8 @@ def _is_held(result: Any) -> bool:
 
 
 class _Calls(atomically.Calls):
-    """Passes the calls of one ``atomically`` to the client's thread, and waits for them."""
+    """Runs the cluster calls of one ``atomically`` invocation. It passes each call to the client's thread,
+    and waits for the result."""
 
     def __init__(self, client: Transacting, timeout: Duration | None) -> None:
         inner = client._resolve()
@@ -220,8 +221,8 @@ class _Calls(atomically.Calls):
 
 
 class MapOf(Generic[V]):
-    """A base of the blocking maps, for type checkers. This module cannot import the maps, because their
-    generated module imports it."""
+    """A base class of the blocking map classes, used only in type annotations. This module cannot import the
+    map classes themselves, because their generated module imports this module."""
 
 
 class ValueOf(Generic[V]):
@@ -237,8 +238,8 @@ class CounterOf:
 
 
 class Transaction:
-    """The argument of the function that :meth:`Client.atomically` runs. It works like the async client's
-    ``Transaction``, without ``await``. Only that function's thread may use it."""
+    """The object that :meth:`Client.atomically` passes to the user's function. It works like the async
+    client's ``Transaction``, but without ``await``. Only the thread that runs that function may use it."""
 
     def __init__(self, client: Transacting, inner: atomically.Transaction) -> None:
         self._client: Final = client

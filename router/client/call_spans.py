@@ -73,8 +73,9 @@ class CallTracer:
     __slots__ = ("_sample_rate", "_tracer")
 
     def __init__(self, sample_rate: Any) -> None:
-        """``sample_rate`` is the fraction of calls that start a trace of their own. Calls within a span of
-        the program belong to that span's trace, if the trace is sampled. Raises ValueError."""
+        """``sample_rate`` is the fraction of calls that start a trace of their own. A call that is made
+        inside one of the program's spans joins that span's trace, if the trace is sampled. Raises
+        ValueError."""
         if (
             isinstance(sample_rate, bool)
             or not isinstance(sample_rate, (int, float))

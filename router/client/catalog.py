@@ -45,7 +45,8 @@ class Listing(NamedTuple):
 
 
 class _Pages:
-    """The fetched names of one group, and where its next page starts."""
+    """The paging state of a listing in one group: the names fetched so far, and the name after which the next
+    page starts."""
 
     __slots__ = ("after", "entries", "group")
 
@@ -82,10 +83,13 @@ class Catalog:
             for holder in own_holders:
                 holder.is_deleting = False
         driver.core.catalog.forget(ref)
-        # The deletion has succeeded; the client keeps releasing its holds anyway.
+        # The deletion has succeeded, so ignore errors here. The client continues to release its holds in the
+        # background.
         with suppress(QuorateError):
             for place in places:
-                while place.call is not None:  # A further LET_GO is answered after the one in progress.
+                # Send another LET_GO as a barrier: its answer comes only after the LET_GO that is in
+                # progress.
+                while place.call is not None:
                     await driver.outcome(driver.holds.request(driver.begin(), place, SessionOp.LET_GO))
         return answer is not None and answer.code == Code.OK
 
@@ -121,9 +125,9 @@ class Catalog:
     async def list_entries(
         self, namespace: str, prefix: str, type_id: int, skipped_groups: Container[int] = ()
     ) -> AsyncGenerator[ListingEntry, None]:
-        """Yields the names that begin with ``prefix`` in order, fetching a page of each group at a time.
-        ``type_id`` is their type, or 0 for all types. It leaves out the names in the ``skipped_groups``
-        groups."""
+        """Yields the catalog entries whose names begin with ``prefix``, in order. Fetches one page at a time
+        from each group. ``type_id`` selects one type, or all types if it is 0. The groups in
+        ``skipped_groups`` are not listed."""
         driver = self._driver
         await driver.outcome(driver.core.catalog.map(driver.begin()))
         current_map: ShardMap | None = None
@@ -158,7 +162,8 @@ class Catalog:
                 yield entry
 
     async def _fetch(self, group_pages: list[_Pages], namespace: str, prefix: str, type: int) -> None:
-        """Fetches the next pages of several groups at once. Skips pages without a name of the wanted type."""
+        """Fetches the next page from each of several groups, concurrently. If a page has no name of the
+        wanted type, continues with that group's next page."""
         driver, core = self._driver, self._driver.core
         while group_pages:
             calls: list[tuple[_Pages, Call]] = []
