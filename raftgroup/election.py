@@ -11,7 +11,7 @@ from typing import Final
 
 from quorate.raftgroup.leading import become_leader, check_quorum, send_heartbeats
 from quorate.raftgroup.ordering import (
-    GOAL_UNKNOWN,
+    CATCH_UP_UNKNOWN,
     QUICK_PREVOTES,
     QUICK_TICKS,
     TIMEOUT_DOUBLINGS_MAX,
@@ -133,7 +133,7 @@ def resign(s: State) -> None:
         for voter in sorted(s.voters - {s.id}):
             s.messages.append(Message(MessageKind.PRE_VOTE, s.id, voter, Term(s.term + 1), reject=True))
     become_follower(s, s.term, NOBODY)
-    s.transfer_term, s.catch_up_index = Term(0), GOAL_UNKNOWN
+    s.transfer_term, s.catch_up_index = Term(0), CATCH_UP_UNKNOWN
 
 
 def start_election(s: State, *, transfer: bool = False) -> None:

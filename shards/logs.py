@@ -58,7 +58,7 @@ def _log(method: Callable[..., Any], event: str, fields: dict[str, Any]) -> None
     processor, so that the node continues."""
     # Redact every text field, because a user may have typed a token in place of any name.
     redacted_fields = {
-        name: redact_secrets(one) if isinstance(one, str) else one for name, one in fields.items()
+        name: redact_secrets(value) if isinstance(value, str) else value for name, value in fields.items()
     }
     with suppress(Exception):
         method(redact_secrets(event), **redacted_fields)

@@ -18,7 +18,7 @@ from hdrh.histogram import HdrHistogram
 from quorate.primitives.types.map.handle import Map
 from quorate.router.client.client import connect
 
-END_SECONDS: Final = 10.0
+EXIT_TIMEOUT_SECONDS: Final = 10.0
 
 
 class Latency(NamedTuple):
@@ -55,7 +55,7 @@ class BackgroundWriters:
 
     def __exit__(self, *_: object) -> None:
         self._parent_pipe.close()
-        self._process.join(END_SECONDS)
+        self._process.join(EXIT_TIMEOUT_SECONDS)
         if self._process.is_alive():
             self._process.kill()
             self._process.join()

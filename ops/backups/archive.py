@@ -28,7 +28,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple
 
-from quorate.primitives.host.partitions.catalog import REMAINS
+from quorate.primitives.host.partitions.catalog import INHERITED_STATE
 from quorate.primitives.host.rows.layout import table_prefix
 from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT
 from quorate.shards.storage.store.foreign_folders import open_to_write
@@ -43,10 +43,10 @@ CHUNKS: Final = "chunks"
 """The name of the directory that holds the shared chunks. It is next to the backups that use the chunks."""
 _FILE_HEADER: Final = struct.Struct(f">{len(MAGIC)}sH")
 _GROUP_OWNER: Final = GROUP_SLOT.to_bytes(2, "big")
-_REMAINS_PREFIX: Final = table_prefix(0, CATALOG_ID, 0, REMAINS)[2:]
-"""The key prefix, after the slot number, of the catalog's ``REMAINS`` rows. A restore adds two such rows to
-each slot."""
-_HEAD: Final = struct.Struct(">BII32s")
+_REMAINS_PREFIX: Final = table_prefix(0, CATALOG_ID, 0, INHERITED_STATE)[2:]
+"""The key prefix, after the slot number, of the catalog's ``INHERITED_STATE`` rows. A restore adds two such
+rows to each slot."""
+_RECORD_HEADER: Final = struct.Struct(">BII32s")
 _SECTOR_BYTES: Final = 512
 _READ_BYTES: Final = 1 << 20
 
@@ -106,7 +106,7 @@ class BackupWriter:
         yet."""
         self._created: Final[list[Path]] = []
         """The files in ``chunks`` that did not exist before."""
-        self._heads: Final = hashlib.sha256()
+        self._headers_hash: Final = hashlib.sha256()
         self.written_bytes: int = _FILE_HEADER.size
         """Bytes written so far, including newly created shared chunks."""
         file.write(_FILE_HEADER.pack(MAGIC, VERSION))
@@ -115,10 +115,10 @@ class BackupWriter:
         digest = hashlib.sha256(content).digest()
         if kind == Kind.ROWS and self._chunks is not None:
             size = self._store_chunk(self._chunks, digest, content)
-            self._write(_HEAD.pack(Kind.SHARED_ROWS, len(content), size, digest))
+            self._write(_RECORD_HEADER.pack(Kind.SHARED_ROWS, len(content), size, digest))
             return
         stored = zlib.compress(content, 1)
-        self._write(_HEAD.pack(kind, len(content), len(stored), digest))
+        self._write(_RECORD_HEADER.pack(kind, len(content), len(stored), digest))
         self._file.write(stored)
         self.written_bytes += len(stored)
 
@@ -127,7 +127,7 @@ class BackupWriter:
         if self._chunks is not None and self._folders:
             for folder in (*sorted(self._folders), self._chunks, self._chunks.parent):
                 sync_directory(folder)
-        self.add(Kind.END, self._heads.digest())
+        self.add(Kind.END, self._headers_hash.digest())
 
     def abandon(self) -> None:
         """Deletes the chunks that this backup created. Otherwise they could fill the disk and block all later
@@ -137,7 +137,7 @@ class BackupWriter:
                 path.unlink()
 
     def _write(self, head: bytes) -> None:
-        self._heads.update(head)
+        self._headers_hash.update(head)
         self._file.write(head)
         self.written_bytes += len(head)
 
@@ -195,7 +195,7 @@ class BackupReader:
                 yield digest
 
     def _read(self, *, with_rows: bool) -> Iterator[tuple[Record, bytes]]:
-        heads = hashlib.sha256()
+        headers_hash = hashlib.sha256()
         with open(self.path, "rb") as file:
             start = file.read(_FILE_HEADER.size)
             if len(start) < _FILE_HEADER.size or not start.startswith(MAGIC):
@@ -208,10 +208,10 @@ class BackupReader:
                 )
             while True:
                 offset = file.tell()
-                head = file.read(_HEAD.size)
-                if len(head) < _HEAD.size:
+                head = file.read(_RECORD_HEADER.size)
+                if len(head) < _RECORD_HEADER.size:
                     raise BackupDamaged(f"{self.path} is cut off at byte {offset + len(head)}")
-                kind, size, stored_size, digest = _HEAD.unpack(head)
+                kind, size, stored_size, digest = _RECORD_HEADER.unpack(head)
                 if not Kind.ABOUT <= kind <= Kind.END or max(size, stored_size) > CONTENT_BYTES_MAX:
                     raise self._make_damage_error(offset, "no record begins there")
                 if kind != Kind.SHARED_ROWS:
@@ -221,16 +221,16 @@ class BackupReader:
                 else:
                     content = b""
                 if kind == Kind.END:
-                    if content != heads.digest():
+                    if content != headers_hash.digest():
                         raise self._make_damage_error(
                             offset, "records are missing or were exchanged before it"
                         )
                     if not _has_valid_trailer(file):
                         raise self._make_damage_error(
-                            offset + _HEAD.size + stored_size, "nothing should follow"
+                            offset + _RECORD_HEADER.size + stored_size, "nothing should follow"
                         )
                     return
-                heads.update(head)
+                headers_hash.update(head)
                 yield Record(kind, content, offset), digest
 
     def _read_content(self, file: BinaryIO, offset: int, size: int, stored_size: int, digest: bytes) -> bytes:
@@ -255,8 +255,8 @@ class BackupReader:
             raise BackupDamaged(f"{path} does not match its hash, and {self.path} needs it at byte {offset}")
         return content
 
-    def _make_damage_error(self, offset: int, why: str) -> BackupDamaged:
-        return BackupDamaged(f"{self.path} is damaged at byte {offset}: {why}")
+    def _make_damage_error(self, offset: int, reason: str) -> BackupDamaged:
+        return BackupDamaged(f"{self.path} is damaged at byte {offset}: {reason}")
 
 
 def _has_valid_trailer(file: BinaryIO) -> bool:

@@ -62,12 +62,12 @@ async def is_cut_needed(client: Client, groups: Iterable[int]) -> bool:
     """Returns whether any of the groups has taken part in a cross-group transaction. If so, the backup needs
     a consistent cut. Raises Failure."""
     for group in sorted(groups):
-        if await _probe(client, group):
+        if await _has_had_transaction(client, group):
             return True
     return False
 
 
-async def _probe(client: Client, group: int) -> bool:
+async def _has_had_transaction(client: Client, group: int) -> bool:
     try:
         return bool(await administer(client, "backup", group, 0, PROBE))
     except Failure as error:
@@ -98,7 +98,7 @@ class Cut:
         timeout of that pause."""
         next_group, groups = await self._fetch_groups()
         # Wait for every group's leader first, so that a leaderless group cannot keep the others paused.
-        await _for_each(groups, lambda group: _probe(self._client, group))
+        await _for_each(groups, lambda group: _has_had_transaction(self._client, group))
         pause_ms = min(patience * (PAUSE_MS + PAUSE_MS_PER_GROUP * len(groups)), PAUSE_MS_MAX)
         with trio.move_on_after(pause_ms / 1000) as scope:
             await _for_each(groups, lambda group: self._pause(group, pause_ms))

@@ -49,7 +49,7 @@ from quorate.shards.storage.database.steps import NODE_NAME, Identity
 from quorate.shards.storage.store.directory import DirectoryRefused
 from quorate.shards.storage.store.rocks import OFFLINE, RocksStore
 
-PATIENCE_S: Final = 30.0
+DATABASE_TIMEOUT_S: Final = 30.0
 QUIET_S: Final = 2.0
 """If a journal gets no new record for this many seconds, it is assumed to have no active process."""
 _PAUSE_S: Final = 0.01
@@ -77,7 +77,7 @@ class _Workplace:
 def _open_workplace(url: str, schema: str) -> Iterator[_Workplace]:
     with (
         reported_as(Failure, JournalError, Incompatible, DirectoryRefused, StoreFailed, StoreDamaged),
-        closing(DatabaseConnection(url, PATIENCE_S)) as connection,
+        closing(DatabaseConnection(url, DATABASE_TIMEOUT_S)) as connection,
         closing(CacheDirectory(None, OFFLINE)) as cache,
     ):
         try:
@@ -113,10 +113,10 @@ def restore(
         _require_unused(journal)  # A process may have bootstrapped a cluster first.
         store, store_id = workplace.new_store(), secrets.token_bytes(16)
         # Keeps the backup's number of replicas, in case the cluster moves back to Raft.
-        wishes = RestoreOptions(groups, ordering=RAFT)
+        options = RestoreOptions(groups, ordering=RAFT)
         try:
             summary, restored, admission = fill_store(
-                path, store, NODE_NAME, store_id, wishes, lock_wait_s=lock_wait_s
+                path, store, NODE_NAME, store_id, options, lock_wait_s=lock_wait_s
             )
         except (BackupDamaged, StoreFailed):
             notice(
@@ -182,11 +182,13 @@ def recover(
             return False
         writer = run_blocking(force_takeover(journal, state))
         locks = OldLocks(lock_wait_s)
-        latest = survivor.state.shard_map.cluster_id
+        latest_cluster_id = survivor.state.shard_map.cluster_id
         for report in state.reports:  # A report may name a newer, already recovered cluster.
-            latest = report.cluster if is_successor(report.cluster, latest) else latest
+            latest_cluster_id = (
+                report.cluster if is_successor(report.cluster, latest_cluster_id) else latest_cluster_id
+            )
         now_s = time.time()
-        cluster = make_successor_id(latest, int(now_s * 1000))
+        cluster = make_successor_id(latest_cluster_id, int(now_s * 1000))
         survivor.recover(cluster, now_s)
         survivor.revoke_leases(lock_wait_s)
         identity = cache.identity

@@ -10,7 +10,9 @@ from quorate.ops.cli.exits import Failure
 from quorate.ops.cli.values import parse_seconds, parse_whole
 
 EVERY_S_MIN: Final = 60.0
-_FORM: Final = re.compile(r"(?P<directory>.+?)(?:\s+every\s+(?P<every>\S+))?(?:\s+keep\s+(?P<keep>\S+))?")
+_PLAN_PATTERN: Final = re.compile(
+    r"(?P<directory>.+?)(?:\s+every\s+(?P<every>\S+))?(?:\s+keep\s+(?P<keep>\S+))?"
+)
 _MISTYPED_SCHEDULE: Final = re.compile(
     r"\s(?:every|keep)[\s=:]*\d|\severy\s.*\b(?:minute|hour|day|night|week)s?\b|[,;]$", re.IGNORECASE
 )
@@ -28,7 +30,7 @@ class Plan(NamedTuple):
 
 def parse_plan(text: str) -> Plan:
     """Parses ``DIR every 24h keep 7``; the interval and the number may be left out. Raises Failure."""
-    match = _FORM.fullmatch(text.strip())
+    match = _PLAN_PATTERN.fullmatch(text.strip())
     try:
         if match is None:
             raise ValueError("the directory is missing")

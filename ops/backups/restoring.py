@@ -173,7 +173,7 @@ def verify(path: Path) -> Summary:
 
 
 def restore(
-    path: Path, data: Path, name: str, wishes: RestoreOptions, *, lock_wait_s: float | None = None
+    path: Path, data: Path, name: str, options: RestoreOptions, *, lock_wait_s: float | None = None
 ) -> tuple[Summary, Restored]:
     """Creates the data directory of a single-node cluster from a backup. If that
     fails or is interrupted, the directory is left as it was. Raises :class:`BackupDamaged`, Failure."""
@@ -184,7 +184,7 @@ def restore(
         directory = StoreDirectory.open(data, name)
     try:
         directory.mark_unfinished(restores=True)
-        summary, restored = _restore(path, directory, wishes, lock_wait_s)
+        summary, restored = _restore(path, directory, options, lock_wait_s)
         locks.wait_for_expiry(restored.lease_ms)
         directory.mark_finished()
     except BaseException as error:
@@ -202,11 +202,11 @@ def restore(
 
 
 def _restore(
-    path: Path, directory: StoreDirectory, wishes: RestoreOptions, lock_wait_s: float | None
+    path: Path, directory: StoreDirectory, options: RestoreOptions, lock_wait_s: float | None
 ) -> tuple[Summary, Restored]:
     with closing(RocksStore.open(directory, OFFLINE)) as store:
         summary, restored, admission = fill_store(
-            path, store, directory.name, directory.store_id, wishes, lock_wait_s=lock_wait_s
+            path, store, directory.name, directory.store_id, options, lock_wait_s=lock_wait_s
         )
         store.sync()
     directory.raise_level(LEVEL)
@@ -219,24 +219,24 @@ def fill_store(
     store: RocksStore,
     name: str,
     store_id: bytes,
-    wishes: RestoreOptions,
+    options: RestoreOptions,
     lock_wait_s: float | None,
 ) -> tuple[Summary, Restored, bytes]:
     """Fills an empty store from a backup, for the node ``name``. Returns the backup's summary, the result of
     the restore, and the encoded record that admits the node to its cluster. Raises :class:`BackupDamaged`,
     :class:`StoreDamaged` and :class:`StoreFailed`."""
-    reading, restoring = BackupScan(path), StoreRestorer(store, partial(time.sleep, _PAUSE_S))
-    for group, rows in reading.steps():
+    scan, restorer = BackupScan(path), StoreRestorer(store, partial(time.sleep, _PAUSE_S))
+    for group, rows in scan.steps():
         if rows:
-            restoring.add(group.group, rows)
+            restorer.add(group.group, rows)
         else:
-            restoring.begin(group.group)
-    for removed in reading.removed:
-        restoring.drop(removed)
-    summary = reading.summary()
+            restorer.begin(group.group)
+    for removed in scan.removed:
+        restorer.drop(removed)
+    summary = scan.summary()
     now_s = time.time()
     cluster_id = make_successor_id(bytes.fromhex(summary.cluster), int(now_s * 1000))
-    restored = restoring.finish(name, store_id, cluster_id, now_s, wishes, lock_wait_s=lock_wait_s)
+    restored = restorer.finish(name, store_id, cluster_id, now_s, options, lock_wait_s=lock_wait_s)
     info = NodeInfo(NodeId(restored.node), name, "", "", store_id)
     return summary, restored, encode_sole_admission(restored.cluster_id, info, ReplicaId(restored.replica))
 

@@ -228,10 +228,10 @@ class BackupJob:
         """Saves the data groups from one consistent cut, and retries with a new cut if that cut is lost. An
         earlier attempt may have saved a group that has since been removed. That group stays in the file,
         which is harmless because the new cut has its slots at later epochs."""
-        for tries in range(1, _TRIES_MAX + 1):
+        for attempt in range(1, _TRIES_MAX + 1):
             cut = Cut(self._client)
             try:
-                await cut.open(patience=tries)
+                await cut.open(patience=attempt)
                 for done, group in enumerate(sorted(cut.heads)):
                     self._report_progress((done, len(cut.heads)))
                     await self._save_group_from_cut(cut, group)
@@ -240,7 +240,7 @@ class BackupJob:
                 reason = str(error)
             finally:
                 await cut.close()
-            await trio.sleep(_PAUSE_S * tries)
+            await trio.sleep(_PAUSE_S * attempt)
         raise Failure(
             f"cannot save all groups together in {_TRIES_MAX} tries ({reason}): check `quorate status`, or "
             "run `quorate pause`, and try again",

@@ -36,7 +36,7 @@ RETRY_S: Final = 600.0
 instead."""
 ERROR_CHARS_MAX: Final = 500
 _PAUSE_S: Final = 1.0
-_CHILD: Final = "from quorate.ops.backups.child import run; run()"
+_CHILD_SCRIPT: Final = "from quorate.ops.backups.child import run; run()"
 
 
 def is_due(plan: Plan, last: Backup | None, now_s: float, node: str, running: set[str]) -> bool:
@@ -68,7 +68,7 @@ def _can_write(directory: Path) -> bool:
     return os.access(directory, os.W_OK | os.X_OK)
 
 
-def _create(directory: Path) -> None:
+def _create_directory(directory: Path) -> None:
     """Creates ``directory`` and syncs it, unless it exists. Raises ``OSError``."""
     if directory.is_dir():
         return
@@ -122,7 +122,7 @@ class Schedule:
         if not await trio.to_thread.run_sync(_can_write, self._plan.directory, abandon_on_cancel=True):
             log.warning("this node cannot write backups", directory=str(self._plan.directory))
         # Give the leader this long to start a due backup, because its clock may be a little behind.
-        patience_s = min(RETRY_S, self._plan.every_s / 2)
+        grace_s = min(RETRY_S, self._plan.every_s / 2)
         missed_s = 0.0
         while True:
             last = self._node.settings.get(Setting.BACKUP)
@@ -132,12 +132,12 @@ class Schedule:
                 await self._save()
             is_missed = self._node.follows_cluster and _is_missed(self._plan, last, time.time())
             missed_s = missed_s + POLL_S if is_missed else 0.0
-            if missed_s > patience_s:
+            if missed_s > grace_s:
                 missed_s = 0.0
-                await self._note_missed()
+                await self._record_missed_backup()
             await trio.sleep(POLL_S)
 
-    async def _note_missed(self) -> None:
+    async def _record_missed_backup(self) -> None:
         """Records that the leader did not start a due backup. Does not retry, because a new leader may have
         started a backup in the meantime."""
         error = "the node that leads group 0 has not begun it; give every node the same `backup` setting"
@@ -165,10 +165,10 @@ class Schedule:
             return  # Another node may be the leader by now.
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._cancel_if_replaced, nursery.cancel_scope)
-            async with trio.open_nursery() as saving:
-                saving.start_soon(self._note_overdue, outcome.copy())
+            async with trio.open_nursery() as backup_nursery:
+                backup_nursery.start_soon(self._record_if_overdue, outcome.copy())
                 saved, error = await self._run_command()
-                saving.cancel_scope.cancel()
+                backup_nursery.cancel_scope.cancel()
             if saved:
                 outcome.update({"path": saved["path"], "bytes": saved["bytes"], "written": saved["written"]})
             ended_s = time.time()
@@ -186,7 +186,7 @@ class Schedule:
         while await self._node.log(setting_record(Setting.BACKUP, outcome)) != Code.OK:  # noqa: ASYNC110
             await trio.sleep(_PAUSE_S)  # Wait for group 0 to elect a leader.
 
-    async def _note_overdue(self, record: Backup) -> None:
+    async def _record_if_overdue(self, record: Backup) -> None:
         """Records an error if the backup is still running after a whole interval, and so delays the next
         backup. The backup is not cancelled, because it may only be slow."""
         await trio.sleep(self._plan.every_s)
@@ -210,7 +210,7 @@ class Schedule:
         """Saves a backup in a child process, so that this process keeps serving. Returns the fields that the
         child printed, and its error message or None."""
         try:
-            await trio.to_thread.run_sync(_create, self._plan.directory, abandon_on_cancel=True)
+            await trio.to_thread.run_sync(_create_directory, self._plan.directory, abandon_on_cancel=True)
         except OSError as error:
             return {}, f"cannot create {self._plan.directory}: {(error.strerror or str(error)).lower()}"
         nice_path = shutil.which("nice")
@@ -219,7 +219,7 @@ class Schedule:
             sys.executable,
             "-P",
             "-c",
-            _CHILD,
+            _CHILD_SCRIPT,
             "snapshot",
             "save",
             str(self._plan.directory),

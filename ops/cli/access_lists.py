@@ -39,13 +39,13 @@ async def _fetch_page(ask: Ask, list_name: ListName | None, cursor: str) -> Acce
         # page, because later the whole list would repeat rows that were already fetched.
         if WRONG_ARGUMENTS not in str(error) or cursor:
             raise
-        whole: AccessList = await ask("access")
+        full_list: AccessList = await ask("access")
         page = {
-            "on": whole["on"],
-            "you": whole["you"],
-            "your_token": whole.get("your_token", ""),
-            "user_count": len(whole["users"]),
-            "rows": [] if list_name is None else whole[list_name],
+            "on": full_list["on"],
+            "you": full_list["you"],
+            "your_token": full_list.get("your_token", ""),
+            "user_count": len(full_list["users"]),
+            "rows": [] if list_name is None else full_list[list_name],
             "behind": None,
         }
     return page

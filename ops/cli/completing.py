@@ -20,10 +20,10 @@ from quorate.primitives.registry import TYPES
 
 _COMMAND_FOLLOWS: Final = "-- "
 """The prefix of the placeholder that stands for another program's command line."""
-_NAME: Final = "name"
+_NAME_ARGUMENT: Final = "name"
 """The name of the argument that holds a primitive's name, in the commands of each primitive type."""
-_TYPES: Final = {type_info.commands: type_info.name for type_info in TYPES}
-_SAFE: Final = frozenset("_@%+=:,./-")
+_TYPE_BY_COMMAND_GROUP: Final = {type_info.commands: type_info.name for type_info in TYPES}
+_SAFE_PUNCTUATION: Final = frozenset("_@%+=:,./-")
 """Punctuation that never needs escaping in a bash word."""
 
 
@@ -68,8 +68,8 @@ def offer(program: App, words: Sequence[str], current: str) -> Offer:
             target = app.open(word)
             if not isinstance(target, App):
                 completions = _complete_in_command(Command(target, word), [*rest, *words], current)
-                if completions.names_of == _NAME:
-                    completions.names_of = _TYPES.get(app.name, "")
+                if completions.names_of == _NAME_ARGUMENT:
+                    completions.names_of = _TYPE_BY_COMMAND_GROUP.get(app.name, "")
                 return completions
             app = target
     completions = _complete_in_command(command, rest, current)
@@ -138,7 +138,7 @@ def _add_values(completions: Offer, argument: Argument) -> None:
     completions.words = [Word(choice) for choice in argument.choices]
     completions.files = argument.type is Path or argument.metavar in ("DIR", "FILE")
     completions.names_of = argument.offers or (
-        _NAME if argument.positional and argument.field == _NAME else ""
+        _NAME_ARGUMENT if argument.positional and argument.field == _NAME_ARGUMENT else ""
     )
 
 
@@ -208,4 +208,6 @@ def quote_for_bash(text: str, state: str) -> str:
         # quotes before the mark, and reopen them after it.
         escaped = "".join(f"\\{one}" if one in '"\\$`' else one for one in text)
         return escaped.replace("!", '"\\!"')
-    return "".join(one if one.isalnum() or one in _SAFE or not one.isascii() else f"\\{one}" for one in text)
+    return "".join(
+        one if one.isalnum() or one in _SAFE_PUNCTUATION or not one.isascii() else f"\\{one}" for one in text
+    )

@@ -24,11 +24,11 @@ from typing import Any, Final
 from quorate.ops.cli.exits import NOT_FOUND, Failure, UsageError
 
 VARIABLE: Final = "QUORATE_CONTEXT"
-_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
+_NAME_PATTERN: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 _MODE: Final = 0o600
 """The file's permissions. Only the user may read the file, because it holds cluster addresses and the paths
 of keys."""
-_HEAD: Final = "# Clusters for quorate --context NAME. `quorate context` keeps no comments here.\n"
+_FILE_HEADER: Final = "# Clusters for quorate --context NAME. `quorate context` keeps no comments here.\n"
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +47,9 @@ class Context:
     """The file with the user's token."""
 
 
-_KEYS: Final = {one.name.replace("_", "-"): one.name for one in fields(Context) if one.name != "name"}
+_FIELD_BY_TOML_KEY: Final = {
+    one.name.replace("_", "-"): one.name for one in fields(Context) if one.name != "name"
+}
 
 
 @dataclass(slots=True)
@@ -81,7 +83,7 @@ def contexts_file() -> Path:
 
 def check_context_name(name: str) -> str:
     """Returns ``name`` if it is a valid context name. Otherwise raises UsageError."""
-    if not _NAME.fullmatch(name):
+    if not _NAME_PATTERN.fullmatch(name):
         raise UsageError(f"{name!r} cannot name a context: use up to 64 letters, digits, dots and dashes")
     return name
 
@@ -111,9 +113,9 @@ def _parse_context(path: Path, name: str, settings: Any) -> Context:
         raise Failure(f'{where} is not a table with a line url = "quorate://HOST:PORT"')
     values: dict[str, str] = {}
     for raw_key, value in settings.items():
-        key = _KEYS.get(raw_key.strip().lower().replace("_", "-"))
+        key = _FIELD_BY_TOML_KEY.get(raw_key.strip().lower().replace("_", "-"))
         if key is None:
-            raise Failure(f"{where}: unknown key {raw_key!r}; the keys are {', '.join(_KEYS)}")
+            raise Failure(f"{where}: unknown key {raw_key!r}; the keys are {', '.join(_FIELD_BY_TOML_KEY)}")
         if not isinstance(value, str):
             raise Failure(f"{where}: {raw_key} = {value!r}: expected text in quotes")
         is_file = key != "url" and value.strip()
@@ -143,12 +145,12 @@ def edit_contexts() -> Iterator[Contexts]:
 
 def _save(path: Path, contexts: Contexts) -> None:
     """Replaces the file atomically, so that no other process reads a partial file."""
-    lines = [_HEAD]
+    lines = [_FILE_HEADER]
     if contexts.current:
         lines.append(f"current = {_to_toml_string(contexts.current)}\n")
     for context in contexts.named.values():
         lines.append(f"\n[contexts.{_to_toml_string(context.name)}]\n")
-        for key, name in _KEYS.items():
+        for key, name in _FIELD_BY_TOML_KEY.items():
             if (value := getattr(context, name)) is not None:
                 lines.append(f"{key} = {_to_toml_string(value)}\n")
     part = path.with_name(f".{path.name}.part")

@@ -43,7 +43,7 @@ NO_COMMAND: Final = 127
 BROKEN_PIPE: Final = 141
 INTERRUPTED: Final = 130
 
-_ARGUMENT: Final = re.compile(r"\b([a-z_]+)=True\b")
+_PYTHON_FLAG_PATTERN: Final = re.compile(r"\b([a-z_]+)=True\b")
 
 
 class Failure(Exception):
@@ -92,7 +92,7 @@ def done_if(is_found: object, otherwise: str) -> int:
     return DONE if is_found else NOT_FOUND
 
 
-_CODES: Final[tuple[tuple[type[BaseException], int], ...]] = (
+_EXIT_CODES: Final[tuple[tuple[type[BaseException], int], ...]] = (
     (Unavailable, UNAVAILABLE),
     (Overloaded, UNAVAILABLE),
     (OutcomeUnknown, UNKNOWN),
@@ -131,7 +131,7 @@ def explain(error: BaseException) -> tuple[int, str]:
         return error.code, str(error)
     if isinstance(error, SystemExit):
         return error.code if isinstance(error.code, int) else FAILED, ""
-    for kind, code in _CODES:
+    for kind, code in _EXIT_CODES:
         if isinstance(error, kind):
             return code, "" if code in (INTERRUPTED, BROKEN_PIPE) else _use_option_names(one_line(error))
     if isinstance(error, (OSError, ModuleNotFoundError)):
@@ -142,7 +142,7 @@ def explain(error: BaseException) -> tuple[int, str]:
 def _use_option_names(text: str) -> str:
     """Rewrites Python arguments in an error's text as command-line options: ``name=True`` becomes
     ``--name``."""
-    return _ARGUMENT.sub(lambda match: "--" + match[1].replace("_", "-"), text)
+    return _PYTHON_FLAG_PATTERN.sub(lambda match: "--" + match[1].replace("_", "-"), text)
 
 
 def one_line(error: BaseException) -> str:

@@ -14,7 +14,7 @@ from typing import Any, Final
 from quorate.ops.cli.program import App, Argument, Command, Group
 
 WIDTH_MAX: Final = 100
-_NAMES_MAX: Final = 26
+_NAME_WIDTH_MAX: Final = 26
 """The maximum width of the column of names. A longer name has its help text on the next line."""
 
 
@@ -59,8 +59,8 @@ def _format_command(command: Command, width: int) -> Iterator[str]:
 def helps_of(command: Command) -> dict[str, str]:
     """Returns the help text of each of the command's arguments and options, keyed by parameter name."""
     _, helps = read_doc(command.function.__doc__ or "")
-    for bundle in command.bundles.values():
-        helps.update(_fields(bundle))
+    for options_class in command.bundles.values():
+        helps.update(_fields(options_class))
     return helps
 
 
@@ -72,8 +72,8 @@ def default_of(one: Argument) -> str:
 
 
 def _column_width(names: Iterable[str]) -> int:
-    """Returns the width of a column with these names, ignoring names longer than ``_NAMES_MAX``."""
-    return max((len(name) for name in names if len(name) <= _NAMES_MAX), default=_NAMES_MAX)
+    """Returns the width of a column with these names, ignoring names longer than ``_NAME_WIDTH_MAX``."""
+    return max((len(name) for name in names if len(name) <= _NAME_WIDTH_MAX), default=_NAME_WIDTH_MAX)
 
 
 def _format_section(
@@ -105,11 +105,11 @@ def read_doc(doc: str) -> tuple[str, dict[str, str]]:
     return text.strip(), helps
 
 
-def _fields(bundle: type[Any]) -> dict[str, str]:
+def _fields(options_class: type[Any]) -> dict[str, str]:
     """Returns the docstring of each field of an options dataclass, including inherited fields."""
-    body = ast.parse(dedent(inspect.getsource(bundle))).body[0]
+    body = ast.parse(dedent(inspect.getsource(options_class))).body[0]
     assert isinstance(body, ast.ClassDef)
-    base = bundle.__mro__[1]
+    base = options_class.__mro__[1]
     docs = _fields(base) if is_dataclass(base) else {}
     for field, text in pairwise(body.body):
         if isinstance(field, ast.AnnAssign) and isinstance(text, ast.Expr):

@@ -30,7 +30,7 @@ _SYNONYMS: Final = (
 )
 """Groups of command names that mean the same, including the names that other tools use. Within a group,
 earlier names are suggested first."""
-_GROUPS: Final = tuple(type_info.commands for type_info in TYPES)
+_TYPE_GROUPS: Final = tuple(type_info.commands for type_info in TYPES)
 """The names of the command groups of the primitive types."""
 _SHOWN_MAX: Final = 3
 
@@ -55,7 +55,7 @@ def _suggest_in_group(program: App, app: App, path: str, word: str) -> list[str]
     or in ``quorate primitive``. Failing that, looks for commands that have the group's name, since ``quorate
     set A B`` may mean another type's ``set`` command."""
     usages = [_usage(app, path, name) for name in _find_similar(app, word)[:1]]
-    if app.name in _GROUPS:
+    if app.name in _TYPE_GROUPS:
         if word in ("ls", "list"):
             usages.append(f"{program.name} primitive ls --type {app.name}")
         elif "delete" in (word, *_synonyms(word)):
@@ -71,7 +71,9 @@ def _suggest_top_level(program: App, path: str, word: str, rest: Sequence[str]) 
         return [shlex.join([path, near[0], *rest])]
     usages = _find_in_type_groups(program, word)
     if not usages:
-        usages = [f"{path} {name}" for name in _synonyms(word) if name in program and name not in _GROUPS]
+        usages = [
+            f"{path} {name}" for name in _synonyms(word) if name in program and name not in _TYPE_GROUPS
+        ]
     by_synonym = (_find_in_type_groups(program, name) for name in _synonyms(word))
     return usages or next((candidates for candidates in by_synonym if candidates), [])
 
@@ -79,7 +81,7 @@ def _suggest_top_level(program: App, path: str, word: str, rest: Sequence[str]) 
 def _find_in_type_groups(program: App, word: str) -> list[str]:
     """Searches the command groups of all primitive types for commands named ``word``. Returns the usage lines
     of the first few."""
-    groups = [(f"{program.name} {name}", program.open(name)) for name in ("primitive", *_GROUPS)]
+    groups = [(f"{program.name} {name}", program.open(name)) for name in ("primitive", *_TYPE_GROUPS)]
     return [_usage(group, name, word) for name, group in groups if word in group][:_SHOWN_MAX]
 
 

@@ -29,7 +29,7 @@ Row = Mapping[str, Any]
 
 PAGE_ROWS: Final = 1000
 """The number of rows in one page of a table."""
-_QUOTED: Final = re.compile(r'^"|[\x00-\x1f\x7f-\x9f\u2028\u2029]')
+_NEEDS_QUOTING: Final = re.compile(r'^"|[\x00-\x1f\x7f-\x9f\u2028\u2029]')
 """Matches the texts that the ``simple`` format must quote. These are texts that contain a control character,
 such as a tab or newline, or that begin with a quotation mark."""
 
@@ -272,7 +272,7 @@ def quote_cell(text: str) -> str:
     """Quotes ``text`` for a column of the ``simple`` format. It becomes a JSON string if it contains a
     control character such as a tab or newline, or begins with a quotation mark. So a program that reads the
     output must JSON-decode exactly those columns that begin with a quotation mark."""
-    return to_json(text) if _QUOTED.search(text) else text
+    return to_json(text) if _NEEDS_QUOTING.search(text) else text
 
 
 def _format_simple_cell(column: str | Column, row: Row) -> str:

@@ -15,10 +15,10 @@ from quorate.primitives.wire.limits import VALUE_BYTES_MAX
 READ_MAX: Final = 16 * VALUE_BYTES_MAX
 """The maximum number of bytes to read. It is larger than the limit on values, because a value's JSON can be
 several times as long as its stored form."""
-_SHOWN_MAX: Final = 60
+_QUOTED_CHARS_MAX: Final = 60
 """An error message quotes at most this many characters of the user's text."""
 _STANDARD_INPUT: Final = ("-", "@-")
-_PATH: Final = re.compile(r"\S*[/.]\S*")
+_PATH_PATTERN: Final = re.compile(r"\S*[/.]\S*")
 """Matches names that are treated as file paths even if the file does not exist. ``cert.pem`` matches, but
 ``alice`` does not."""
 _BYTE_ORDER_MARKS: Final = (
@@ -107,18 +107,18 @@ def _read_stdin(what: str) -> bytes:
 
 
 def _shorten(text: str) -> str:
-    return repr(text if len(text) <= _SHOWN_MAX else f"{text[:_SHOWN_MAX]}…")
+    return repr(text if len(text) <= _QUOTED_CHARS_MAX else f"{text[:_QUOTED_CHARS_MAX]}…")
 
 
 def _read_file_source(name: str) -> Source | None:
     try:
         data = _read(name)
     except (OSError, ValueError) as error:  # ValueError means an invalid file name.
-        if _PATH.fullmatch(name):
+        if _PATH_PATTERN.fullmatch(name):
             hint = f"to store the text @{name}, add --text"
             raise UsageError(f"cannot read the value: {one_line(error)}; {hint}") from None
         notice(f"there is no file {_shorten(name)}, so the text is the value; --text avoids this message")
         return None
-    if not _PATH.fullmatch(name):
+    if not _PATH_PATTERN.fullmatch(name):
         notice(f"read the value from the file {name!r}; to store the text '@{name}', add --text")
     return Source(name, data)

@@ -12,7 +12,7 @@ from unicodedata import combining, east_asian_width
 _NUMBER: Final = re.compile(r"-?[0-9.]+( ?[A-Za-z%/]{1,5})?|-")
 """Matches the cells that are right-aligned: numbers, with or without a unit, and the dash that stands for
 None."""
-_NARROWEST: Final = 8
+_COLUMN_WIDTH_MIN: Final = 8
 """Minimum width of a column in a terminal."""
 
 
@@ -83,11 +83,11 @@ class TextTable:
         room -= len(self._gap) * (len(self._widths) - 1)
         while (excess := sum(self._widths) - room) > 0:
             widest = max(self._widths)
-            if widest <= _NARROWEST:
+            if widest <= _COLUMN_WIDTH_MIN:
                 return
             second = max((width for width in self._widths if width < widest), default=0)
             column = self._widths.index(widest)
-            self._widths[column] = max(widest - excess, min(second, widest - 1), _NARROWEST)
+            self._widths[column] = max(widest - excess, min(second, widest - 1), _COLUMN_WIDTH_MIN)
 
     def _write_row(self, cells: Sequence[str]) -> None:
         assert self._is_numeric is not None

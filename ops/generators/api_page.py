@@ -22,8 +22,8 @@ from quorate.ops.generators.errors_page import public_errors
 from quorate.ops.generators.model import (
     REFERENCE,
     class_of,
-    is_ours,
     is_private,
+    is_quorate_class,
     public_objects,
     read_variables,
 )
@@ -228,7 +228,7 @@ def all_members(kind: type) -> Iterator[Member]:
         for parameter, argument in zip(getattr(origin, "__parameters__", ()), get_args(base), strict=False)
     }
     for base in kind.__mro__:
-        if is_ours(base):
+        if is_quorate_class(base):
             for declaration, text in documented_fields(base):
                 name = declaration.partition(":")[0].partition(" ")[0]
                 yield Member(name, (base, name), declaration, text, is_method=False)

@@ -26,8 +26,8 @@ from quorate.ops.generators.model import (
     Unsupported,
     Variable,
     class_of,
-    is_ours,
     is_private,
+    is_quorate_class,
     lineage,
 )
 from quorate.ops.generators.source_text import WIDTH, import_line, method, overload, source
@@ -76,7 +76,7 @@ def is_async(kind: object) -> bool:
     """Whether a class has public async methods, so that it needs a blocking counterpart."""
     return (
         isinstance(kind, type)
-        and is_ours(kind)
+        and is_quorate_class(kind)
         and any(
             (member.is_async or _class_name(member.returns) in ITERATOR_TYPES)
             and (not member.name.startswith("_") or member.name == "__anext__")
@@ -153,7 +153,7 @@ class Writer:
         for base, node in zip(kind.__bases__, class_of(kind).bases or [ast.Name("object")], strict=False):
             if base is Generic:
                 base_names.append(self._translate_type(node, module))
-            elif not is_ours(base):
+            elif not is_quorate_class(base):
                 continue
             elif is_handwritten(base):
                 # The base's type argument is a class, so generate that class first.
@@ -216,7 +216,9 @@ class Writer:
             result = inner.elts[-1] if outer in AWAITABLE_TYPES and isinstance(inner, ast.Tuple) else inner
             result = result if outer in AWAITABLE_TYPES else returns
             helper = (
-                "_obtain" if self._has_blocking_class(_element(result, "list") or result, module) else "_call"
+                "_obtain"
+                if self._has_blocking_class(_element_type(result, "list") or result, module)
+                else "_call"
             )
             return_type = self._translate_type(result, module)
             if any("Callable[" in ast.unparse(one.annotation) for one in model.parameters if one.annotation):
@@ -268,7 +270,7 @@ class Writer:
         """Returns the expression that forwards a parameter. Iterables are copied first, so that the client's
         thread never runs a lazy iterable's code."""
         options = () if parameter.annotation is None else _union_members(parameter.annotation)
-        element = next(filter(None, (_element(option, "Iterable") for option in options)), None)
+        element = next(filter(None, (_element_type(option, "Iterable") for option in options)), None)
         if element is None:
             return parameter.name
         converter_name = "_unwrap_all" if self._has_blocking_class(element, module) else "_copy_iterable"
@@ -352,7 +354,7 @@ def _members(class_model: Class) -> list[Variable | Method]:
     return [*class_model.attributes, *(one for one in methods if not is_private(one.doc))]
 
 
-def _element(node: ast.expr | None, container: str) -> ast.expr | None:
+def _element_type(node: ast.expr | None, container: str) -> ast.expr | None:
     """Returns ``T`` if ``node`` is the type ``container[T]``, and None otherwise."""
     return node.slice if isinstance(node, ast.Subscript) and ast.unparse(node.value) == container else None
 

@@ -24,7 +24,7 @@ from quorate.ops.cli.helptext import default_of, helps_of, read_doc
 from quorate.ops.cli.program import App, Argument, Command
 from quorate.ops.generators.help_markdown import help_to_paragraphs, mark_literals, wrap_markdown
 from quorate.ops.generators.model import REFERENCE, ROOT, Unsupported
-from quorate.ops.generators.page_text import from_reference, slug
+from quorate.ops.generators.page_text import relativize_links, slug
 from quorate.ops.nodes.options import Options
 from quorate.primitives.registry import TYPES
 
@@ -128,7 +128,7 @@ def read_notes() -> dict[str, list[str]]:
             for words, text in zip(parts[::2], parts[1::2], strict=True):
                 if text.strip():
                     marked = text.strip().replace("```console", "<!-- runnable -->\n```console")
-                    notes.setdefault(words, []).append(from_reference(marked))
+                    notes.setdefault(words, []).append(relativize_links(marked))
     return notes
 
 

@@ -303,7 +303,9 @@ class _Writer:
 
     def _parameters(self, fields: Sequence[Field]) -> list[str]:
         required = [
-            f"{_local_name(one.name)} {self._field_type(one)}" for one in fields if one.label != "optional"
+            f"{_local_name(field.name)} {self._field_type(field)}"
+            for field in fields
+            if field.label != "optional"
         ]
         return required + ["options ...Option"] * bool(_optional_fields(fields))
 
@@ -320,9 +322,9 @@ class _Writer:
             name, parent = f"{name}Of", "client"
             head = f"{name}{variables}(client *Client, {parameters})"
         required_options = [
-            f'Option{{"{_option_name(one)}", {_local_name(one.name)}}}'
-            for one in own_fields
-            if one.label != "optional"
+            f'Option{{"{_option_name(field)}", {_local_name(field.name)}}}'
+            for field in own_fields
+            if field.label != "optional"
         ]
         arguments = ", ".join(
             [f'"{name}"', "target", "options" if _optional_fields(own_fields) else "nil", *required_options]
@@ -340,7 +342,7 @@ class _Writer:
         qualified_name, results = f"{service.name}.{method.name}", self._messages[method.response].fields
         repeats = rules.is_resent(self._schema, service, method)
         flags = {
-            "reads": is_read or qualified_name in rules.REPEATABLE,
+            "reads": is_read or qualified_name in rules.REPEATABLE_WAITS,
             "takes": method.kind == "taking",
             "waits": method.name in rules.WAITING_METHODS,
             "probes": method.name == rules.PROBE_METHOD,
@@ -386,9 +388,9 @@ class _Writer:
             f"s := newStep(&h.handle, &method{service.name}_{to_pascal_case(method.name)}, "
             f"{options}, {getter})",
             *(
-                self._put_statement("&s.writer", one, _local_name(one.name))
-                for one in fields
-                if one.label != "optional"
+                self._put_statement("&s.writer", field, _local_name(field.name))
+                for field in fields
+                if field.label != "optional"
             ),
         ]
         if (service.name, method.name) == ("Task", "extend"):

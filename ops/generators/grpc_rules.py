@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from quorate.router.languages.schema import Field, Message, Method, Schema, Service
 
-LEFT_OUT: Final = {
+OMITTED_METHODS: Final = {
     "compute": "it takes a function, so each client has its own",
     "Map.cached": "its entries are in the memory of a Python program",
     "Group.cached": "its members are in the memory of a Python program",
@@ -55,7 +55,7 @@ SESSION_MOVE_FIELDS: Final = ("secret", "generation", "claims", "has_more_claims
 """The fields of a ping that are used to move a session to another node. A client need not check
 ``api_version`` before it sends them, because `is_movable` in the response shows whether the service supports
 them."""
-RESERVED: Final = frozenset(
+RESERVED_NAMES: Final = frozenset(
     {
         "target",
         "ctx",
@@ -142,7 +142,7 @@ RELEASING_METHODS: Final = frozenset({"release", "resign", "leave"})
 success."""
 GRANT_ENDING_METHODS: Final = RELEASING_METHODS | {"complete", "fail", "complete_many"}
 """Methods that end a grant. After such a call, the program no longer holds the grants that it passed in."""
-SENT_ONCE: Final = ("Barrier.enter", "Round.leave")
+NEVER_RESENT_METHODS: Final = ("Barrier.enter", "Round.leave")
 """Barrier methods that clients never resend, although they resend other calls that acquire or release
 something. The barrier's other parties may already have counted the first attempt."""
 PROBE_METHOD: Final = "reach"
@@ -152,7 +152,7 @@ READ_ONLY_METHODS: Final = (PROBE_METHOD, "exists", "position", "wait_for", "wai
 """Read-only methods that have no ``read`` argument to mark them as such. Clients may resend them."""
 LINEARIZABLE: Final = ("Map.check", "SortedMap.check", "Value.check")
 """Methods that read like ``get``, but offer no choice of the consistency level."""
-REPEATABLE: Final = ("Latch.wait",)
+REPEATABLE_WAITS: Final = ("Latch.wait",)
 """Methods that block in the cluster, as ``acquire`` does, but change nothing. Clients may resend them."""
 WAITING_METHODS: Final = ("wait_for", "wait_for_change", "send_all")
 """Methods that block until another call has taken effect, and acquire nothing. A client must not make its
@@ -563,7 +563,7 @@ def uses_grants(schema: Schema, service: Service, method: Method) -> bool:
 
 def is_resent(schema: Schema, service: Service, method: Method) -> bool:
     """Whether clients resend this write if their session moves to another node before the result arrives."""
-    if f"{service.name}.{method.name}" in SENT_ONCE:
+    if f"{service.name}.{method.name}" in NEVER_RESENT_METHODS:
         return False
     if uses_grants(schema, service, method):
         return method.name in GRANT_ENDING_METHODS | {"check", "extend", "receive"}

@@ -85,7 +85,7 @@ def to_api_comment(text: str) -> str:
     return "\n\n".join(filter(None, lines))
 
 
-class _Untyped(ast.NodeTransformer):
+class _ValueTypeEraser(ast.NodeTransformer):
     """Erases the type variables of values from an annotation. ``Entry[V]`` becomes ``Entry``. Both ``V`` and
     ``V | None`` become ``Value``, which already includes None."""
 
@@ -103,7 +103,7 @@ class _Untyped(ast.NodeTransformer):
 
 
 def _erase_value_types(annotation: ast.expr) -> ast.expr:
-    erased: ast.expr = _Untyped().visit(deepcopy(annotation))
+    erased: ast.expr = _ValueTypeEraser().visit(deepcopy(annotation))
     return erased
 
 
@@ -114,7 +114,9 @@ def _methods(kind: type) -> dict[str, model.Method]:
     for base in lineage(kind):
         declared = {one.name: one for one in base.methods}
         methods |= {
-            name: one for name, one in declared.items() if name not in methods and not is_private(one.doc)
+            name: method
+            for name, method in declared.items()
+            if name not in methods and not is_private(method.doc)
         }
     return methods
 
@@ -190,7 +192,7 @@ class SchemaReader:
             if (
                 function.name.startswith("_")
                 or function.decorators
-                or names & rules.LEFT_OUT.keys()
+                or names & rules.OMITTED_METHODS.keys()
                 or (kind is Client and function.name not in rules.CLIENT_METHODS)
             ):
                 continue
@@ -225,7 +227,7 @@ class SchemaReader:
         if any(one.name == "default" and one.kind == "positional" for one in function.parameters):
             results[0].label = "optional"
         returns_grant = any(
-            one.type in self._messages and self._messages[one.type].role == "held" for one in results
+            result.type in self._messages and self._messages[result.type].role == "held" for result in results
         )
         # The cluster withdraws a deferred command if its caller gives up.
         is_deferred = re.search(r"deferred=(True|not )", ast.unparse(function.node))
@@ -256,7 +258,7 @@ class SchemaReader:
                 or {parameter.name, f"{function.name}.{parameter.name}"} & rules.PYTHON_ONLY_ARGUMENTS
             ):
                 continue
-            if parameter.name in rules.RESERVED:
+            if parameter.name in rules.RESERVED_NAMES:
                 raise Unsupported(
                     f"{parameter.name} has a meaning in the API, Go or Java: rename this argument"
                 )
@@ -309,7 +311,8 @@ class SchemaReader:
         if name in rules.UNIONS and name not in self._messages:
             union = self._add(Message(name, "union", [], "One of several kinds."))
             union.fields += [
-                Field(k, self._resolve_type_name(one), "optional") for k, one in rules.UNIONS[name].items()
+                Field(k, self._resolve_type_name(type_name), "optional")
+                for k, type_name in rules.UNIONS[name].items()
             ]
         if name in self._messages or text in rules.API_TYPE_NAMES:
             return name

@@ -6,7 +6,7 @@ import re
 from textwrap import fill
 from typing import Final
 
-from quorate.ops.generators.page_text import WIDTH, from_reference
+from quorate.ops.generators.page_text import WIDTH, relativize_links
 
 _EXAMPLE_PREFIX: Final = "Example: "
 """The prefix of a help paragraph that is an example command line."""
@@ -51,7 +51,7 @@ def mark_literals(text: str) -> str:
 
 def _format_literal(literal: str) -> str:
     if literal.startswith("docs/"):
-        return from_reference(f"[{literal}]({literal})")
+        return relativize_links(f"[{literal}]({literal})")
     return "`{}`".format(literal.strip('`"'))
 
 

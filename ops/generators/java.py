@@ -391,7 +391,7 @@ class _Writer:
         name, variables = _java_name(service.opener), self.type_variables(service.name)
         new_variables = "".join(one for one in variables if one not in self.type_variables(service.parent))
         chain = "".join(
-            f"\n    {self.argument_call(one, is_inherited=one.name in inherited)}" for one in fields
+            f"\n    {self.argument_call(field, is_inherited=field.name in inherited)}" for field in fields
         )
         by_bytes = str(service.name in rules.COMPARED_BY_BYTES).lower()
         for token, getter in (("Class", ""), ("TypeReference", ".getType()"))[: 1 + ("V" in new_variables)]:
@@ -413,8 +413,8 @@ class _Writer:
                     " ",
                 ),
                 "".join(
-                    f"{_codec_parameters(one)[0]} = target.link().values.codec({tokens[one][1]});\n"
-                    for one in new_variables
+                    f"{_codec_parameters(variable)[0]} = target.link().values.codec({tokens[variable][1]});\n"
+                    for variable in new_variables
                 )
                 + f'var opened = new Request(target, "{name}", null, options){chain};\n'
                 + f"return new {self.type(service.name)}({_join(('opened.target()', *variables.lower()))});",
@@ -436,7 +436,7 @@ class _Writer:
             chain.append(f".turn(Order.Turn.{turn.upper()})")
         if method.name in rules.WAITING_METHODS:
             chain.append(".waiting()")
-        if f"{service.name}.{method.name}" in rules.REPEATABLE:
+        if f"{service.name}.{method.name}" in rules.REPEATABLE_WAITS:
             chain.append(".harmless()")
         if method.name in NEIGHBOUR_READS:
             chain.append(".ofAllKeys()")
@@ -494,10 +494,12 @@ class _Writer:
         if method.kind == "watching":
             request_numbers = {one.name: one.number for one in fields}
             position_number = next(
-                one.number for one in self.messages[method.response].fields if one.name == "position"
+                field.number for field in self.messages[method.response].fields if field.name == "position"
             )
             starts = (
-                request_numbers[one] for one in ("position", "initial", "revision") if one in request_numbers
+                request_numbers[name]
+                for name in ("position", "initial", "revision")
+                if name in request_numbers
             )
             numbers = _join(map(str, (position_number, request_numbers["position"], *starts)))
             return (

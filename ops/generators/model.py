@@ -111,14 +111,14 @@ def public_objects() -> dict[str, Any]:
     return {name: getattr(quorate, name) for name in quorate.__all__}
 
 
-def is_ours(kind: type) -> bool:
+def is_quorate_class(kind: type) -> bool:
     """Whether Quorate defines the class."""
     return defining_module_of(kind).startswith("quorate.")
 
 
 def lineage(kind: type) -> list[Class]:
     """Returns the class and those of its bases that Quorate defines, in method resolution order."""
-    return [class_of(base) for base in kind.__mro__ if is_ours(base)]
+    return [class_of(base) for base in kind.__mro__ if is_quorate_class(base)]
 
 
 def constructor(kind: type) -> Method:
@@ -144,7 +144,9 @@ def class_of(kind: type) -> Class:
     module = read_module(defining_module_of(kind))
     node = next(one for one in module.body if isinstance(one, ast.ClassDef) and one.name == kind.__name__)
     methods = [
-        _read_method(one) for one in node.body if isinstance(one, ast.FunctionDef | ast.AsyncFunctionDef)
+        _read_method(child)
+        for child in node.body
+        if isinstance(child, ast.FunctionDef | ast.AsyncFunctionDef)
     ]
     return Class(
         node.name,
@@ -153,7 +155,10 @@ def class_of(kind: type) -> Class:
         doc=ast.get_docstring(node) or "",
         fields=[*read_variables(node.body)],
         attributes=[
-            attribute for one in methods if one.name == "__init__" for attribute in _read_attributes(one)
+            attribute
+            for method in methods
+            if method.name == "__init__"
+            for attribute in _read_attributes(method)
         ],
         methods=methods,
     )

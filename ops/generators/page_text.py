@@ -24,10 +24,10 @@ def page(source: str, *parts: str) -> str:
     ``parts`` must be relative to the repository's root, so that the link checker can verify them in the
     Python source."""
     note = f"<!-- `make generated` writes this page from {source}. Do not edit. -->"
-    return from_reference("\n\n".join([note, *filter(None, parts)])) + "\n"
+    return relativize_links("\n\n".join([note, *filter(None, parts)])) + "\n"
 
 
-def from_reference(text: str) -> str:
+def relativize_links(text: str) -> str:
     """Rewrites links that are relative to the repository's root, so that they work from a page in
     ``docs/reference``."""
     return text.replace("](docs/reference/", "](").replace("](docs/", "](../")

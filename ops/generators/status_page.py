@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 
 from quorate.ops.generators.help_markdown import wrap_markdown
 from quorate.ops.generators.model import REFERENCE, Module, Unsupported, read_module, read_variables
-from quorate.ops.generators.page_text import from_reference
+from quorate.ops.generators.page_text import relativize_links
 
 HEAD: Final = """# Status fields
 
@@ -140,7 +140,7 @@ def object_section(doc: str, fields: list[Field], prefix: str) -> Iterator[str]:
 
 
 def markdown(text: str) -> str:
-    return from_reference(" ".join(text.split()).replace("``", "`"))
+    return relativize_links(" ".join(text.split()).replace("``", "`"))
 
 
 def nested_record_name(annotation: ast.expr) -> str | None:

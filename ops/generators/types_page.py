@@ -22,9 +22,9 @@ def files() -> dict[Path, str]:
     return {REFERENCE / "types.generated.md": page(source, HEAD, bullets(map(format_type, sorted(TYPES))))}
 
 
-def format_type(found: PrimitiveType) -> str:
-    first_paragraph = (load_handle_class(found.name).__doc__ or found.summary).partition("\n\n")[0]
-    description = re.sub(r":\w+:`|``", "`", f"{first_paragraph} {found.features}")
-    api = f"[{found.handle}](api.generated.md#{slug(found.handle)})"
-    commands = f"[commands](commands.generated.md#{found.commands})"
-    return f"**{api}** (`client.{found.name}`, {commands}): {description}"
+def format_type(type_info: PrimitiveType) -> str:
+    first_paragraph = (load_handle_class(type_info.name).__doc__ or type_info.summary).partition("\n\n")[0]
+    description = re.sub(r":\w+:`|``", "`", f"{first_paragraph} {type_info.features}")
+    api = f"[{type_info.handle}](api.generated.md#{slug(type_info.handle)})"
+    commands = f"[commands](commands.generated.md#{type_info.commands})"
+    return f"**{api}** (`client.{type_info.name}`, {commands}): {description}"

@@ -12,7 +12,7 @@ from quorate.primitives.version import VERSION
 
 _MAVEN: Final = r"(<artifactId>quorate</artifactId>\s*<version>)[^<]+"
 _CHART: Final = r"(?m)^((?:version|appVersion): ).+"
-PLACES: Final = {
+VERSION_PATTERNS: Final = {
     "CHANGELOG.md": r"(?s)\A(# Changelog\n.*?\n## )\d\S+",
     "docs/use/languages.md": _MAVEN,
     "examples/java/pom.xml": _MAVEN,
@@ -31,7 +31,7 @@ def files() -> dict[Path, str]:
         raise Unsupported(f"the version is {VERSION!r}; write three numbers, such as 1.2.0")
     constant = f'// Version is the release of Quorate that has this client.\nconst Version = "{VERSION}"\n'
     outputs = {go.FOLDER / "version_generated.go": f"{go.HEAD}\n{constant}"}
-    for name, pattern in PLACES.items():
+    for name, pattern in VERSION_PATTERNS.items():
         text, count = re.subn(pattern, rf"\g<1>{VERSION}", (ROOT / name).read_text(encoding="utf-8"))
         if not count:
             raise Unsupported(f"{name} names no version; correct PLACES in ops/generators/version.py")

@@ -198,7 +198,7 @@ class JobStore(BaseJobStore):
         handle of the local copy (``_mirror``) instead, because it compares revisions from that copy."""
         return self._shared.current()[1]
 
-    # --- Calls of programs ----------------------------------------------------------------------------
+    # --- Calls from user code -------------------------------------------------------------------------
 
     @_record_duration
     def lookup_job(self, job_id: str) -> Any:
@@ -311,7 +311,7 @@ class JobStore(BaseJobStore):
         if previous is None or previous.error != repr(error):
             self._logger.warning("Cannot load job %r, and leaves it to other schedulers: %r", job_id, error)
 
-    # --- Calls of the scheduler's loop ----------------------------------------------------------------
+    # --- Calls from the scheduler's loop --------------------------------------------------------------
 
     @_record_duration
     def get_due_jobs(self, now: datetime) -> list[Any]:

@@ -57,7 +57,7 @@ class _Probe:
     asked_at: float
 
 
-class Outage:
+class OutageDetector:
     """Detects an outage of one client's cluster. Any thread may call the methods."""
 
     def __init__(self, client: Client, name: str) -> None:
@@ -111,13 +111,13 @@ class Outage:
             this_thread.check = outer_check
 
 
-_outages: Final[dict[Client, Outage]] = {}
+_outages: Final[dict[Client, OutageDetector]] = {}
 
 
-def outage_of(client: Client, name: str) -> Outage:
-    """Returns the client's shared :class:`Outage`. ``name`` is the primitive that it reads to probe the
-    cluster, so the client needs permission to read it."""
-    return _outages.get(client) or _outages.setdefault(client, Outage(client, name))
+def outage_of(client: Client, name: str) -> OutageDetector:
+    """Returns the client's shared :class:`OutageDetector`. ``name`` is the primitive that it reads to probe
+    the cluster, so the client needs permission to read it."""
+    return _outages.get(client) or _outages.setdefault(client, OutageDetector(client, name))
 
 
 def retry_in_background(

@@ -109,7 +109,7 @@ class Parts:
             _part_keys(reference), (data[offset : offset + PART_BYTES] for offset in starts), strict=True
         )
 
-    def put_briefly(self, value: str | bytes, ttl: float, *, timeout: float | None) -> bytes:
+    def put_expiring(self, value: str | bytes, ttl: float, *, timeout: float | None) -> bytes:
         """Stores a value that is not tied to any entry or message, and that expires after ``ttl``. Returns a
         reference to the value."""
         reference, parts = self._split(value)
@@ -128,8 +128,8 @@ class Parts:
         try:
             call_each(self._client, CONCURRENT_PARTS, self._map.put, parts, session=True, timeout=timeout)
             started_at = time.time()
-            note: Any = {"owner": owner, "at": started_at}
-            self._map.put(f"new/{_id(reference)}", note, ttl=_add_margin(ttl), timeout=timeout)
+            ownership_record: Any = {"owner": owner, "at": started_at}
+            self._map.put(f"new/{_id(reference)}", ownership_record, ttl=_add_margin(ttl), timeout=timeout)
             if not self._set_ttl(_part_keys(reference), ttl, timeout):
                 raise Unavailable("the session was lost while a large value was stored; store it again")
         except Exception:
@@ -155,10 +155,10 @@ class Parts:
     def _mark_used(self, reference: bytes, owner: Owner, ttl: float | None, timeout: float | None) -> bool:
         """Renames the value's ownership record from ``new/`` to ``used/``. Returns False if another process
         has already renamed it."""
-        id, note = _id(reference), {"owner": owner}
+        id, ownership_record = _id(reference), {"owner": owner}
         steps = (
             step(self._map.remove, f"new/{id}"),
-            step(self._map.put, f"used/{id}", note, ttl=_add_margin(ttl)),
+            step(self._map.put, f"used/{id}", ownership_record, ttl=_add_margin(ttl)),
         )
         try:
             self._client.transact(*steps, timeout=timeout)
@@ -191,9 +191,9 @@ class Parts:
 
     # --- Parts without an owner -----------------------------------------------------------------------
 
-    def _list_notes(self, state: str, timeout: float | None) -> list[tuple[bytes, Any]]:
+    def _list_ownership_records(self, state: str, timeout: float | None) -> list[tuple[bytes, Any]]:
         entries = self._map.prefix(f"{state}/", timeout=timeout)
-        return [(_REFERENCE_PREFIX + str(key).partition("/")[2].encode(), note) for key, note in entries]
+        return [(_REFERENCE_PREFIX + str(key).partition("/")[2].encode(), record) for key, record in entries]
 
     def _is_used(self, reference: bytes, owner: Owner, timeout: float | None) -> bool:
         """Whether the entry or message that ``owner`` identifies still holds the reference. If ``owner``
@@ -214,12 +214,12 @@ class Parts:
         """Removes the parts of each large value whose entry or message no longer refers to it. Checks only
         the values for whose owner ``is_suspect`` returns true."""
         try:
-            notes = self._list_notes("used", timeout)
+            records = self._list_ownership_records("used", timeout)
         # A user who stores no large values needs no permission for the map of parts.
         except PermissionDenied:
             return
-        for reference, note in notes:
-            if is_suspect(note["owner"]) and not self._is_used(reference, note["owner"], timeout):
+        for reference, record in records:
+            if is_suspect(record["owner"]) and not self._is_used(reference, record["owner"], timeout):
                 self.discard(reference, timeout=timeout)
 
     def sweep(self) -> None:
@@ -229,10 +229,10 @@ class Parts:
         if not any(notes.count(prefix=prefix, timeout=timeout) for prefix in ("new/", "used/")):
             return
         if notes.put_if_absent("sweeping", None, ttl=chores.PAUSE_S / 2, timeout=timeout):
-            for reference, note in self._list_notes("new", timeout):
-                if time.time() - note["at"] > OWNER_WRITE_LIMIT_S:
-                    self._is_used(reference, note["owner"], timeout)
-                    self._mark_used(reference, note["owner"], None, timeout)
+            for reference, record in self._list_ownership_records("new", timeout):
+                if time.time() - record["at"] > OWNER_WRITE_LIMIT_S:
+                    self._is_used(reference, record["owner"], timeout)
+                    self._mark_used(reference, record["owner"], None, timeout)
             self.discard_unused(bool, timeout=timeout)
 
 

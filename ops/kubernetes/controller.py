@@ -87,7 +87,7 @@ class Controller:
                             wakeup.set()
                 elif key not in watched[plural].objects:
                     if plural == "primitives":
-                        self._removals.note_deletion(item)
+                        self._removals.remember_deletion(item)
                     cluster = "clusters", _cluster_of(item)
                     if cluster in wakeups:
                         wakeups[cluster].set()  # A primitive may have to be deleted.

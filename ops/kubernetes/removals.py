@@ -65,7 +65,7 @@ class PrimitiveRemovals:
         self._deleted_uids: Final[set[str]] = set()
         """The UIDs of resources whose deletion the controller has seen and not yet handled."""
 
-    def note_deletion(self, resource: Object) -> None:
+    def remember_deletion(self, resource: Object) -> None:
         """Remembers that a ``Primitive`` resource was deleted, in case it is created again at once."""
         if resource["spec"].get("removal") == "Delete":
             self._deleted_uids.add(resource["metadata"]["uid"])

@@ -176,7 +176,7 @@ class _AsyncioScope:
     """The cancel scope of an ``async with`` statement under asyncio. Few blocks are ever cancelled, so the
     :class:`_AnyTaskScope` that delivers the cancellation is built lazily, in :meth:`cancel`."""
 
-    __slots__ = ("_canceller", "_held", "_loose", "_port", "_task")
+    __slots__ = ("_canceller", "_held", "_lazy_scope", "_port", "_task")
 
     def __init__(self, port: ClientPort | None, held: object) -> None:
         self._port: Final = port
@@ -184,23 +184,23 @@ class _AsyncioScope:
         self._task: object = None
         """The task inside the block, or None while the block is not open. Like :class:`TaskKeeper`, this
         reference protects the task from the garbage collector."""
-        self._loose: _AnyTaskScope | None = None
+        self._lazy_scope: _AnyTaskScope | None = None
 
     def __enter__(self) -> None:
         self._task = sys.modules["asyncio"].current_task()
         self._canceller = _asyncio_canceller(self._task)
 
     def cancel(self) -> None:
-        if self._task is not None and self._loose is None:
-            self._loose = _AnyTaskScope([(self._task, self._canceller)], None, self._port, self._held)
-            self._loose.__enter__()
-            self._loose.cancel()
+        if self._task is not None and self._lazy_scope is None:
+            self._lazy_scope = _AnyTaskScope([(self._task, self._canceller)], None, self._port, self._held)
+            self._lazy_scope.__enter__()
+            self._lazy_scope.cancel()
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None, /
     ) -> bool:
         self._task = self._held = None
-        return self._loose is not None and self._loose.__exit__(kind, error, trace)
+        return self._lazy_scope is not None and self._lazy_scope.__exit__(kind, error, trace)
 
 
 class _AnyTaskScope:

@@ -35,7 +35,7 @@ class SoughtValue:
         """The value as this program encodes it."""
 
     @property
-    def has_forms(self) -> bool:
+    def has_other_encodings(self) -> bool:
         """Whether the value could be stored in an encoding that differs from ``encoded``."""
         return self._codec.has_other_encodings(self._value)
 
@@ -59,7 +59,7 @@ class SoughtValue:
         async def correct_request(written: bytes | None) -> Request | None:
             if written is not None:
                 return request(written) if self.matches(written) else None
-            stored = await find() if self.has_forms else None
+            stored = await find() if self.has_other_encodings else None
             return None if stored is None else request(stored)
 
         step = port.gathering.step

@@ -61,7 +61,7 @@ class GatheredStep(Protocol):
         """Declares which changes affect the method's result: those for which ``matters`` returns true. By
         default, all changes do."""
 
-    def former_values(self, keys: Sequence[bytes]) -> Awaitable[dict[int, bytes | None]] | None:
+    def previous_values(self, keys: Sequence[bytes]) -> Awaitable[dict[int, bytes | None]] | None:
         """Looks up which of ``keys`` have changed since the transaction, and returns the values that they had
         at the time of the transaction. The result is keyed by index in ``keys``; see
         ``many.fetch_previous_values``. Returns None if the transaction itself has read all keys."""

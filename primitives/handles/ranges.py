@@ -304,7 +304,7 @@ async def _find_partition_ends(
     so that the overall first (or last) entry comes first."""
     args = [bounds.start, bounds.end, 1, values, last]
     answers = await call_all_partitions(
-        port, ref, lambda at: port.query(ref, QueryOp.RANGE, args, partition=at, read=read)
+        port, ref, lambda partition: port.query(ref, QueryOp.RANGE, args, partition=partition, read=read)
     )
     pages = [(at, decode_page(answer.result)[0]) for at, answer in enumerate(answers) if answer is not None]
     return sorted([(at, rows[0]) for at, rows in pages if rows], key=lambda end: end[1][0], reverse=last)

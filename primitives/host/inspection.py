@@ -16,13 +16,13 @@ from quorate.primitives.host.rows.layout import (
     GROUP_NAMES,
     TARGET,
     HostTable,
+    decode_target,
     prefix_end,
-    target_of,
 )
 from quorate.primitives.host.rows.tables import Tables
 from quorate.primitives.host.slots import Slots
 from quorate.primitives.host.timers import is_user_timer
-from quorate.primitives.host.user_machines.comparing import is_inert
+from quorate.primitives.host.user_machines.comparing import is_deleted_or_stopped
 from quorate.primitives.replicated.machine import View
 from quorate.primitives.wire.claims import Claim
 from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId, Revision, SlotId
@@ -72,15 +72,17 @@ class Inspection:
         """Returns the user-written state machines that have been called at least once and are not stopped.
         Reads every slot."""
         digests = [self._instances.slot_table(slot, HostTable.DIGEST) for slot in slots.list_owned()]
-        instances = [self._instances.find(target_of(key)) for table in digests for key, _ in table.scan()]
-        return [instance for instance in instances if instance is not None and not is_inert(instance)]
+        instances = [self._instances.find(decode_target(key)) for table in digests for key, _ in table.scan()]
+        return [
+            instance for instance in instances if instance is not None and not is_deleted_or_stopped(instance)
+        ]
 
     def find_with_holds_or_timers(self, slots: Slots) -> set[Target]:
         """Returns the partitions in which a session holds something, and those in which a user-written state
         machine has armed a timer. Scans all holds and all timers."""
         tables = [slots.timers, *(moved.timers for moved in slots.moved.values())]
         keys = {
-            target_of(row[: TARGET.size])
+            decode_target(row[: TARGET.size])
             for table in tables
             for handle, row in table.rows()
             if is_user_timer(handle)
@@ -88,7 +90,7 @@ class Inspection:
         used_slots = {slot for session in self._sessions.alive.values() for slot in session.dedups}
         for slot in used_slots:
             for key, _ in self._instances.slot_table(slot, HostTable.HOLDING).scan():
-                keys.add(target_of(U16.pack(slot) + key[U64.size :]))
+                keys.add(decode_target(U16.pack(slot) + key[U64.size :]))
         return keys
 
     def count_waiting(self, number: int) -> int:

@@ -58,8 +58,8 @@ SLICE_ROWS: Final = 100
 """The maximum number of entries or versions that one cleanup command removes."""
 SCANNED_MAX: Final = 2000
 """The maximum number of entries that one cleanup command scans."""
-MARK_ROWS: Final = 500
-MARKS_MAX: Final = 10
+SKIPPED_ROWS_PER_MARKER: Final = 500
+SKIP_MARKERS_MAX: Final = 10
 """A query scans past rows that are invisible at its revision. It ends early after about ``MARKS_MAX *
 MARK_ROWS`` such rows."""
 VERSIONS_SCANNED_MAX: Final = 16
@@ -205,8 +205,8 @@ def scan_range(
 ) -> Iterator[Row]:
     """Iterates over the entries with ``start <= key < end`` at ``revision`` (0 for the current state), in
     order or reversed. An empty ``end`` means no upper bound. ``passing`` is a budget of rows to scan. Without
-    a budget, the scan also yields a marker after every ``MARK_ROWS`` skipped rows. A marker is a key with an
-    empty row, and lets :class:`BoundedScan` stop there."""
+    a budget, the scan also yields a marker after every ``SKIPPED_ROWS_PER_MARKER`` skipped rows. A marker is
+    a key with an empty row, and lets :class:`BoundedScan` stop there."""
     current_rows = _scan_entries(view, start, end, revision, reverse, passing)
     if not revision:
         return current_rows
@@ -226,7 +226,7 @@ class BoundedScan:
 
     def rows(self) -> Iterator[Row]:
         """Iterates over the entries, and sets ``stopped_at_key`` if it ends early."""
-        markers_left = MARKS_MAX
+        markers_left = SKIP_MARKERS_MAX
         stop_key = b""
         for key, row in self._rows:
             # Stop only at the next key: both ENTRIES and VERSIONS may have a row for this one.
@@ -256,7 +256,7 @@ def _scan_entries(
             yield key, row
         elif budget is None:
             skipped += 1
-            if skipped % MARK_ROWS == 0:
+            if skipped % SKIPPED_ROWS_PER_MARKER == 0:
                 yield key, b""
 
 
@@ -283,7 +283,7 @@ def _scan_versions(
                 yield _decode_key_prefix(key_prefix), version[8:]
                 continue
             skipped += 1
-            if passing is None and skipped % MARK_ROWS == 0:
+            if passing is None and skipped % SKIPPED_ROWS_PER_MARKER == 0:
                 yield _decode_key_prefix(key_prefix), b""
         else:
             return

@@ -130,7 +130,7 @@ class AsyncioCanceller:
         if cancellers and self not in cancellers:
             cancellers.append(self)
             self.is_spent = True
-        if not self.is_spent and self._can_reach(task) and not task.done():
+        if not self.is_spent and self._can_cancel_now(task) and not task.done():
             has_other_requests = not self._cancel_requests and task.cancelling()
             if has_other_requests and self._sees_swallowing and not is_being_cancelled(task):
                 self._first_task_id, self._earlier_requests = id(task), task.cancelling()
@@ -155,7 +155,7 @@ class AsyncioCanceller:
         elif swallower.cancel():
             self._watch_for_swallowing(task, swallower)
 
-    def _can_reach(self, task: Any) -> bool:
+    def _can_cancel_now(self, task: Any) -> bool:
         """Returns whether ``task`` can safely be cancelled now. It cannot if it is the running task: it would
         get the cancellation at its next wait, which may come after the block. It also cannot if it has
         entered an anyio scope inside the block, and that scope is shielded or already cancelled. A cancelled

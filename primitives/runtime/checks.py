@@ -107,7 +107,7 @@ def check_swallowing() -> None:
     """Checks that private fields and the garbage collector reveal a swallowed cancellation. Call it in an
     asyncio task."""
     _check(
-        lambda: _can_detect_cleanups() and _can_detect_task_groups() and _fields_exist(),
+        lambda: _can_detect_cleanups() and _can_detect_task_groups() and _has_private_fields(),
         "repeat a cancellation that a task group or `wait_for` drops, until one session timeout later",
         "check `grant.lost` after them",
         "anyio",
@@ -240,7 +240,7 @@ def _can_detect_block_end() -> bool:
         def __enter__(self) -> None:
             interrupting.after_statement(self, sys._getframe(1), lambda: events.append("ended"))
 
-        @interrupting.watched_exit
+        @interrupting.track_exit
         def __exit__(self, *_: object) -> None:
             events.append("left")
 
@@ -304,7 +304,7 @@ def _can_detect_task_groups() -> bool:
             coroutine.send(None)
 
 
-def _fields_exist() -> bool:
+def _has_private_fields() -> bool:
     """Returns whether asyncio and anyio have all the private fields that ``swallowing.py`` reads. This
     includes the fields that it reads with a default."""
     asyncio = sys.modules["asyncio"]

@@ -39,7 +39,7 @@ class _ExitDescriptor:
         return bound_exit
 
 
-def watched_exit(function: F) -> F:
+def track_exit(function: F) -> F:
     """Decorates ``__exit__``, so that :func:`after_statement` can detect the end of a ``with`` statement."""
     return cast(F, _ExitDescriptor(function))
 

@@ -42,7 +42,7 @@ from quorate.primitives.wire.transaction_records import (
     decode_outcomes,
     encode_parts,
     find_refusal_reason,
-    is_changed_by,
+    may_be_changed_by,
 )
 
 T = TypeVar("T")
@@ -204,10 +204,8 @@ class RunningStep:
         part, resolved = self.part, self.resolved
         if part is None:
             return self._add_to_transaction(op, PartKind.QUERY, args, body, key)
-        if (
-            part.kind != PartKind.QUERY or resolved is None
-        # For example, a key space reads the rest of its results at a fixed revision, outside the transaction.
-        ):
+        if part.kind != PartKind.QUERY or resolved is None:
+            # For example, a key space reads its other results at a fixed revision, outside the transaction.
             return self.call_outside(partial(self._port.query, ref, op, args, body, key=key))
         if self.answers and (op, args) in self.expected_queries:
             return ready_answer(self.answers[self.expected_queries.index((op, args))])
@@ -258,7 +256,7 @@ class RunningStep:
     def depend_on(self, matters: Callable[[StreamEvent], bool]) -> None:
         self.is_relevant_event = matters
 
-    def former_values(self, keys: Sequence[bytes]) -> Awaitable[dict[int, bytes | None]] | None:
+    def previous_values(self, keys: Sequence[bytes]) -> Awaitable[dict[int, bytes | None]] | None:
         return (
             None
             if self.late_reads is None
@@ -526,7 +524,7 @@ def encode_steps(steps: list[RunningStep], parts: list[Part]) -> tuple[bytes, bo
     calls: list[Part] = []
     for index, running in enumerate(steps):
         part, running.resolved = parts[index], running.ref.last
-        running.is_overtaken = part.kind == PartKind.QUERY and is_changed_by(part, parts[index + 1 :])
+        running.is_overtaken = part.kind == PartKind.QUERY and may_be_changed_by(part, parts[index + 1 :])
         if running.is_overtaken and running.has_postponed_queries:
             raise too_large_error(str(running._step), "a later step changes what it reads")
         calls.append(part)
@@ -537,7 +535,7 @@ def encode_steps(steps: list[RunningStep], parts: list[Part]) -> tuple[bytes, bo
     return encode_parts(calls), any(part.kind == PartKind.GRANT for part in parts)
 
 
-def postpone_expected(steps: list[RunningStep]) -> bool:
+def postpone_extra_queries(steps: list[RunningStep]) -> bool:
     """Makes a transaction smaller by taking out the extra queries that its steps have announced. These
     queries are then sent after the transaction. Returns False if there are no such queries."""
     steps_with_queries = [
@@ -558,7 +556,7 @@ def postpone_expected(steps: list[RunningStep]) -> bool:
     return bool(steps_with_queries)
 
 
-def failure_of(steps: list[RunningStep], answer: Answer) -> tuple[int, int]:
+def find_failed_step(steps: list[RunningStep], answer: Answer) -> tuple[int, int]:
     """Finds the step that caused a slot's transaction to fail. Returns the step's index and its answer
     code."""
     call_index, code = FAILURE.unpack_from(answer.result)
@@ -577,7 +575,7 @@ def failed_by_creation(steps: list[RunningStep], answer: Answer) -> bool:
     step read the primitive as missing, and another client created it before the commit."""
     if answer.code != Code.CONDITION:
         return False
-    index, code = failure_of(steps, answer)
+    index, code = find_failed_step(steps, answer)
     return code == Code.CONDITION and steps[index].is_absent
 
 
@@ -585,7 +583,7 @@ def deliver_answers(steps: list[RunningStep], answer: Answer) -> None:
     """Resumes each step's method with its answer. This function never waits, so a cancellation cannot keep a
     grant from reaching its caller."""
     if answer.code != Code.OK:
-        index, code = failure_of(steps, answer)
+        index, code = find_failed_step(steps, answer)
         raise steps[index].fail(Answer(code, answer.revision, answer.result[FAILURE.size :]))
     outcomes = decode_outcomes(answer.result)
     answers: list[Answer] = [

@@ -228,7 +228,7 @@ def has_same_target(part: Part, other: Part) -> bool:
     return part.created == other.created and part.partition == other.partition
 
 
-def is_changed_by(part: Part, others: Sequence[Part]) -> bool:
+def may_be_changed_by(part: Part, others: Sequence[Part]) -> bool:
     """Returns whether one of ``others`` may change the partition that ``part`` addresses."""
     return any(has_same_target(part, other) and other.kind != PartKind.QUERY for other in others)
 

@@ -123,7 +123,7 @@ class TypedCodec(Codec):
 
     def _encode(self, value: Any, normal: bool = False) -> bytes:
         try:
-            return self._encode_parts(value, normal)
+            return self._encode_and_verify(value, normal)
         except TypeError:
             data = self._encode_as_json(value) if _uses_pydantic(self._kind) else None
             if data is None:
@@ -143,7 +143,7 @@ class TypedCodec(Codec):
                     return data
         return None
 
-    def _encode_parts(self, value: Any, normal: bool) -> bytes:
+    def _encode_and_verify(self, value: Any, normal: bool) -> bytes:
         first_encoding = encode_value(_to_stored(value, (), _UNCHANGED_FORM))
         round_tripped = self._read_back(first_encoding)
         if difference := _describe_difference(value, round_tripped, ()):
@@ -568,7 +568,8 @@ def _describe_difference(value: Any, decoded: Any, path: Path) -> str:
         if value_parts is decoded_parts and _is_same(value, decoded):
             return ""
     elif has_same_type or any(
-        isinstance(value, one) and isinstance(decoded, one) for one in (Mapping, list, tuple)
+        isinstance(value, container_type) and isinstance(decoded, container_type)
+        for container_type in (Mapping, list, tuple)
     ):
         if has_same_type and isinstance(decoded, OrderedDict) and [*value_parts] != [*decoded_parts]:
             return f"{describe_path(path)} would be read in another order"

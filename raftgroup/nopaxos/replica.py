@@ -15,7 +15,7 @@ from quorate.raftgroup.nopaxos.state import (
     follow_sender,
 )
 from quorate.raftgroup.ordering import (
-    GOAL_UNKNOWN,
+    CATCH_UP_UNKNOWN,
     QUICK_PREVOTES,
     Ordering,
     has_output,
@@ -117,9 +117,9 @@ class NoPaxosReplica(Ordering):
             sequencer=self.sequencer,
         )
 
-    def tick(self, number: int | None = None) -> None:
+    def tick(self, tick_number: int | None = None) -> None:
         s = self._state
-        s.ticks = s.ticks + 1 if number is None else number + 1
+        s.ticks = s.ticks + 1 if tick_number is None else tick_number + 1
         s.elapsed += 1
         is_heartbeat_due = s.ticks % s.config.heartbeat_ticks == 0
         if s.leading is not None:
@@ -228,7 +228,7 @@ class NoPaxosReplica(Ordering):
         another sequencer."""
         s = self._state
         become_follower(s)
-        s.catch_up_index = GOAL_UNKNOWN
+        s.catch_up_index = CATCH_UP_UNKNOWN
         for voter in sorted(s.voters - {s.id}):
             s.messages.append(Message(MessageKind.SUSPECT, s.id, voter, Term(0), reject=True))
 
@@ -253,9 +253,9 @@ class NoPaxosReplica(Ordering):
     def _acknowledge_again(self) -> None:
         self._state.acknowledge = True
 
-    def is_up_to_date(self, member: ReplicaId, entries: int) -> bool:
+    def is_up_to_date(self, member: ReplicaId, lag_max: int) -> bool:
         p = self._get_member(member)
-        return p is not None and p.is_up and not p.needs_snapshot and p.match + entries >= self.last_index
+        return p is not None and p.is_up and not p.needs_snapshot and p.match + lag_max >= self.last_index
 
     def set_membership(self, membership: Membership) -> None:
         """Switches to a new membership, which ends the current view. A leader that is no longer a voter asks

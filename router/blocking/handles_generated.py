@@ -24,12 +24,12 @@ from quorate.primitives.types.kv.handle_lease import LeaseInfo, LeaseLike
 from quorate.primitives.types.kv.handle_steps import AnyStep, Check, KvEntry, TransactionResult
 from quorate.primitives.types.log.handle import LogEntry, LogInfo
 from quorate.primitives.types.machine.handle import FailedCall
-from quorate.primitives.types.map.handle import _ANY, Added, Entry
+from quorate.primitives.types.map.handle import _ANY_VALUE, Added, Entry
 from quorate.primitives.types.map.handle_cached import CachedMap
 from quorate.primitives.types.read_write_lock.handle import ReadWriteHolder
 from quorate.primitives.types.semaphore.handle import PermitCounts, PermitHolder
 from quorate.primitives.types.work_queue.handle import TaskInfo, WorkLimits, WorkStats
-from quorate.primitives.types.work_queue.handle_failures import USUAL_BLOCK_PAUSE, USUAL_PAUSE
+from quorate.primitives.types.work_queue.handle_failures import DEFAULT_BLOCK_PAUSE, DEFAULT_FAIL_PAUSE
 from quorate.primitives.wire import codec
 from quorate.primitives.wire.codec import Key
 from quorate.primitives.wire.durations import Duration
@@ -241,17 +241,17 @@ class TypedOpeners(Remote):
 
 
 class Openers(TypedOpeners, Transacting):
-    """Returns handles without any communication; the first write creates the primitive. ``namespace``
-    defaults to the client's.
+    """Provides the methods that return handles. They send no request: the first write creates the primitive.
+    Their ``namespace`` argument defaults to the client's namespace.
     """
 
     @property
     def namespace(self) -> str:
-        """The namespace of names that are given without one."""
+        """The default namespace, which is used when a handle is opened without ``namespace``."""
         return self._resolve().namespace
 
     def open(self, type_name: str, name: str, *, namespace: str | None = None, **options: Any) -> Handle:
-        """Returns a handle of any type, given by name. Raises ValueError for an unknown type."""
+        """Returns a handle of the type named ``type_name``. Raises ValueError for an unknown type."""
         return self._open("open", type_name, name, namespace=namespace, **options)
 
 
@@ -284,8 +284,9 @@ class Client(Openers, ClientBase):
         return self._resolve().failures
 
     def together(self, key: str, *, namespace: str | None = None) -> Together:
-        """Opens the primitives of ``key``, such as a customer or a shop. They share one slot, and move as a
-        whole, so :meth:`transact` can change them at once. Different keys are spread over all groups.
+        """Returns an object that opens co-located primitives. ``key`` names what they belong to, such as a
+        customer or a shop. All primitives with the same key share one slot and move together, so
+        :meth:`transact` can change them atomically. Different keys are spread over all groups.
 
         A key is a string with the same rules as a name. Key and name together may have at most 511 bytes.
         """
@@ -298,22 +299,23 @@ class Client(Openers, ClientBase):
         return self._open("locks", *names, namespace=namespace, delay=delay)
 
     def every(self, name: str, period: Duration, *, timeout: Duration | None = None) -> Items[datetime]:
-        """Yields the start of each period that this program gets, in UTC. Run the loop in every program: at
-        most one of the programs with this ``name`` and ``period`` gets each period.
+        """Runs a periodic job on one of several programs. Run this loop in every program. Each period is
+        given to at most one of the programs that use this ``name`` and ``period``. The loop yields the
+        start time, in UTC, of each period that this program gets.
 
-        Periods are aligned to Unix time, by each host's own clock. The current period counts, if no program
-        has claimed it yet. A period in which no program asks, or the cluster is down, is skipped. If a
-        program dies during its period, no other program gets that period. A slow run does not keep another
-        program from starting the next.
+        Periods are aligned to Unix time, by each host's own clock. A new loop can get the current period, if
+        no program has claimed it yet. A period is skipped if no program asks for it, or if the cluster is
+        down. If a program dies during its period, no other program gets that period. A slow run does not keep
+        another program from starting the next period.
 
         The loop outlasts outages and lost sessions, whatever ``call_timeout`` is. The cluster remembers the
-        periods in a map of that name.
+        periods in a map called ``name``.
         """
         return self._iterate(timeout, "every", name, period)
 
     def exists(self, name: str, *, namespace: str | None = None, timeout: Duration | None = None) -> bool:
-        """Whether a primitive of this name exists, whatever its type. A primitive counts until its deletion
-        is complete.
+        """Whether a primitive of this name exists, whatever its type. A primitive that is being deleted still
+        exists until the deletion is complete.
         """
         return self._call(timeout, "exists", name, namespace=namespace)
 
@@ -327,9 +329,9 @@ class Client(Openers, ClientBase):
         ``prefix`` selects names that begin with it, and ``type`` a single type, such as ``"map"``. Names are
         fetched in pages, so changes during the listing may be missing.
 
-        ``together`` selects the primitives of that key. The ``name`` of such a primitive begins with its key
-        and the character U+001F, and the client opens it by that name, too. ``together`` and ``own_name`` of
-        an item have the two parts.
+        ``together`` selects the primitives that have this co-location key. The ``name`` of such a primitive
+        begins with its key and the character U+001F. The client can also open the primitive by that full
+        name. An item's ``together`` attribute is the key, and its ``own_name`` is the rest of the name.
 
         Raises ValueError for an unknown type.
         """
@@ -346,8 +348,8 @@ class Client(Openers, ClientBase):
         return self._iterate(timeout, "namespaces")
 
     def delete_namespace(self, namespace: str, *, timeout: Duration | None = None) -> int:
-        """Deletes all primitives of a namespace, each as by its ``delete()``, and returns how many. The
-        default namespace is ``""``. Quotas of the namespace, and rights for it, stay.
+        """Deletes all primitives of a namespace, each as by its ``delete()``, and returns how many it
+        deleted. The default namespace is ``""``. The namespace's quotas and access rights are kept.
 
         The deletion is not atomic. If the call is cancelled or fails, call it again to delete the rest.
         Primitives that programs create meanwhile may stay, and so do those that the user may not read.
@@ -356,17 +358,18 @@ class Client(Openers, ClientBase):
 
         Deleting a held primitive, here or by its ``delete()``, notifies its holders within half a second. A
         holder gives up its hold when it releases its grant, and at the latest when its lease has no time
-        left. A caller that deletes what it has acquired itself gives up its hold by deleting, even if it has
-        passed the grant on. Waiting calls keep waiting, in a new order. They create the name again with its
-        initial settings, so a semaphore forgets a ``resize``.
+        left. If the deleting caller has acquired the primitive itself, the deletion releases that hold, even
+        if the caller has passed the grant on. Waiting calls keep waiting, but their order may change. They
+        create the primitive again with its initial settings, so a semaphore loses the effect of a ``resize``.
 
-        Until the holders of a lock, semaphore or election have let go, ``try_acquire`` gets nothing,
-        ``resize`` raises ``Overloaded``, and calls with other settings or of another type wait. Until those
-        of a map or group have, no key can be locked, no member joins, and writes to a partitioned map may
-        wait. The name of a work queue, barrier or key space is free at once.
+        Until the holders of a lock, semaphore or election have released it, ``try_acquire`` returns None,
+        ``resize`` raises ``Overloaded``, and calls with other settings or of another type wait. Until the
+        holders of a map or group have released their holds, no key can be locked, no member can join, and
+        writes to a partitioned map may wait. The name of a work queue, barrier or key space is free at once.
 
-        All this needs feature level 8. A client is notified for at most 16,384 primitives that it holds,
-        and 256 co-located ones. It keeps any others until it releases them.
+        All this needs feature level 8. A client gets deletion notices for at most 16,384 primitives that it
+        holds, and for at most 256 co-located primitives. Beyond these limits it gets no notice, and keeps its
+        hold until it releases the grant.
         """
         return self._call(timeout, "delete_namespace", namespace)
 
@@ -420,7 +423,9 @@ class Handle(Remote):
 
     @property
     def together(self) -> str | None:
-        """The key under which the primitive is co-located with others, or None."""
+        """The key under which the primitive is co-located with other primitives. None if it is not
+        co-located.
+        """
         return self._resolve().together
 
     @property
@@ -435,10 +440,11 @@ class Handle(Remote):
     def delete(self, *, timeout: Duration | None = None) -> bool:
         """Deletes the primitive and its contents. Returns whether this call did it.
 
-        Its holders lose their grants, and other clients get none until the holders have released theirs.
-        Deleting a map or a group waits for that. Watches raise ``Deleted``. The next write creates a new
-        primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
-        continues in the background. Raises TypeMismatch if the name has another type.
+        Clients that hold a lock or another grant of the primitive lose it. Other clients get no new grant
+        until those holders have released theirs. The deletion of a map or a group waits for those releases.
+        Watches raise ``Deleted``. The next write creates a new primitive. Partitions are deleted one after
+        the other. If the call is cancelled, the deletion continues in the background. Raises TypeMismatch if
+        the name has another type.
         """
         return self._call(timeout, "delete")
 
@@ -459,18 +465,18 @@ class KeyedHandle(Handle, Generic[V]):
     ) -> Watch[V]:
         """Watches the changes from now on; see :class:`Watch`.
 
-        - ``key`` or ``prefix`` limit the events to a key, or to keys of that type with this prefix. Events
-          that concern all keys always come.
+        - ``key`` or ``prefix`` limit the events to a key, or to keys that have the prefix's type and start
+          with the prefix. Events that concern all keys always come.
         - ``position`` continues where another watch stopped, or after what a client has seen.
         - ``initial`` first lists the existing entries as ``listed`` events, then continues without gap or
           repetition. Changes of keys that are already listed may come in between.
         - ``previous`` adds the values that were replaced.
-        - ``progress`` adds a ``progress`` event after the listing, even if that is empty, and, at most once a
-          second, when ``position`` has moved on without an event.
+        - ``progress`` adds a ``progress`` event after the listing, even if the listing is empty. It also adds
+          one, at most once a second, when ``position`` has advanced without an event.
         - ``buffer_bytes`` is the approximate size of the buffer for events that you have not read yet.
 
-        A watch does not create the primitive. If there is none, it waits for its creation and begins with the
-        first event.
+        A watch does not create the primitive. If the primitive does not exist, the watch waits until it is
+        created, and begins with the first event.
         """
         return self._iterate(
             timeout, "watch", key, prefix=prefix, position=position, initial=initial, previous=previous,
@@ -494,12 +500,13 @@ class Map(KeyedHandle[V], MapOf[V]):
     ``quorate.Unreadable``. Listings, watches and :meth:`get_many` continue, and return an ``Unreadable`` in
     place of the value or key. Such an entry can be removed, and its value replaced, like any other.
 
-    A map has 16 partitions, unless ``partitions`` (1 to 1,024) or ``pinned`` (one) says otherwise when it is
-    created. Each entry lives in one of them, by its key's hash. Calls about one entry are linearizable. A
-    call about several entries is atomic within a partition at most.
+    A map has 16 partitions by default. When the map is created, ``partitions`` can choose from 1 to 1,024,
+    and ``pinned`` chooses a single partition. The hash of an entry's key selects its partition. Calls about
+    one entry are linearizable. A call about several entries is atomic within a partition at most.
 
-    ``ttl`` is a time to live in seconds, above 0. It counts by the cluster's replicated time: an entry never
-    expires early, but may be seen a little longer. That time stands still while the cluster is down.
+    ``ttl`` is a time to live in seconds, above 0. It is measured on the cluster's replicated clock. An entry
+    never expires early, but may stay visible a little longer. That clock stands still while the cluster is
+    down.
 
     An entry put with ``session=True`` lives as long as this client's session. It disappears for all clients
     when this client is closed or loses its lease with the entry's group; watches then report ``expired``. The
@@ -555,9 +562,9 @@ class Map(KeyedHandle[V], MapOf[V]):
     def check(self, key: Key, *, revision: int, timeout: Duration | None = None) -> bool:
         """Returns whether the entry's value has ``revision``, where 0 means that there is no entry.
 
-        As a step of a transaction, it fails the transaction if the revision differs. That makes the other
-        steps conditional on an entry that was only read. It changes nothing, causes no event, and needs only
-        the right to read. Needs feature level 15.
+        As a step of a transaction, it fails the transaction if the revision differs. So the other steps can
+        depend on an entry that the transaction does not write. The check changes nothing, causes no event,
+        and needs only the right to read. Needs feature level 15.
         """
         return self._call(timeout, "check", key, revision=revision)
 
@@ -583,7 +590,9 @@ class Map(KeyedHandle[V], MapOf[V]):
         self, key: Key, value: V, *, ttl: Duration | None = None, session: bool = False,
         keep_lifetime: bool = False, timeout: Duration | None = None
     ) -> bool:
-        """Sets the entry if there is none. Returns whether it did. ``keep_lifetime`` makes no difference."""
+        """Sets the entry if the key has no entry yet. Returns whether it did. ``keep_lifetime`` has no effect
+        here.
+        """
         return self._call(
             timeout, "put_if_absent", key, value, ttl=ttl, session=session, keep_lifetime=keep_lifetime
         )
@@ -602,21 +611,23 @@ class Map(KeyedHandle[V], MapOf[V]):
         self, key: Key, old: V, new: V, *, ttl: Duration | None = None, session: bool = False,
         keep_lifetime: bool = False, timeout: Duration | None = None
     ) -> bool:
-        """Sets the entry to ``new`` if there is one and its value is ``old``. Returns whether it did. Both
-        values together may have 1 MiB encoded.
+        """Sets the entry to ``new`` if it exists and its value is ``old``. Returns whether it did. The two
+        encoded values together may have at most 1 MiB.
 
-        It finds an equal value in any stored form, such as a dict in another order. If the stored bytes
-        differ from the encoding of ``old``, the call can take two more round trips.
+        An equal value matches even if it is stored in another form, such as a dict with its keys in another
+        order. If the stored bytes differ from the encoding of ``old``, the call can take two more round
+        trips.
         """
         return self._call(
             timeout, "compare_and_set", key, old, new, ttl=ttl, session=session, keep_lifetime=keep_lifetime
         )
 
     def remove(
-        self, key: Key, *, revision: int | None = None, value: V = _ANY, timeout: Duration | None = None
+        self, key: Key, *, revision: int | None = None, value: V = _ANY_VALUE,
+        timeout: Duration | None = None
     ) -> bool:
-        """Removes the entry if there is one. With ``value`` or ``revision``, only if the entry has them.
-        Returns whether it did. Values are compared as by :meth:`compare_and_set`.
+        """Removes the entry, and returns whether it did. If ``value`` or ``revision`` is given, the entry is
+        removed only if it has that value or revision. Values are compared as by :meth:`compare_and_set`.
         """
         return self._call(timeout, "remove", key, revision=revision, value=value)
 
@@ -646,8 +657,8 @@ class Map(KeyedHandle[V], MapOf[V]):
         """Lets the entry expire ``ttl`` seconds from now, or never with None, and keeps its value. Returns
         False if there is no entry.
 
-        The entry gets a new revision, watches report a ``put``, and an entry of a session no longer ends with
-        it.
+        The entry gets a new revision, watches report a ``put``, and an entry that was bound to a session
+        becomes independent of that session.
         """
         return self._call(timeout, "set_ttl", key, ttl)
 
@@ -656,11 +667,12 @@ class Map(KeyedHandle[V], MapOf[V]):
         session: bool = False, keep_lifetime: bool = False, timeout: Duration | None = None
     ) -> int:
         """Adds ``n``, which may be negative, to the entry's int and returns the sum. A missing entry counts
-        as 0; without ``create`` it raises KeyError. Raises TypeError if the value is not an int, and
-        OverflowRefused if the sum is beyond 64 bits; then nothing changes.
+        as 0. If ``create`` is false, a missing entry raises KeyError instead. Raises TypeError if the
+        value is not an int, and OverflowRefused if the sum is beyond 64 bits; then nothing changes.
 
-        Without ``ttl`` or ``session``, the entry keeps its expiry or session. ``ttl`` starts again with each
-        call. For a rate limit, add ``keep_lifetime``: then only the call that creates the entry starts it.
+        Without ``ttl`` or ``session``, the entry keeps its expiry or session. Each call with ``ttl`` restarts
+        the time to live. For a rate limit, add ``keep_lifetime``: then the time to live is set only by the
+        call that creates the entry.
         """
         return self._call(
             timeout, "increment", key, n, create=create, ttl=ttl, session=session,
@@ -671,8 +683,9 @@ class Map(KeyedHandle[V], MapOf[V]):
         self, key: Key, member: Key, *, ttl: Duration | None = None, session: bool = False,
         keep_lifetime: bool = False, timeout: Duration | None = None
     ) -> Added:
-        """Adds 1 to the entry's int, unless the entry has counted ``member`` before. So it counts the parts
-        of a job that are done, even if a part reports twice. A member is a str, bytes or int, like a key.
+        """Adds 1 to the entry's int, unless the entry has counted ``member`` before. For example, it can
+        count the finished parts of a job correctly even if a part reports twice. A member is a str, bytes
+        or int, like a key.
 
         A missing entry counts as 0. A new member sets the entry's lifetime as :meth:`increment` does. The
         entry forgets its members when it is removed, expires or is put again.
@@ -693,8 +706,9 @@ class Map(KeyedHandle[V], MapOf[V]):
     def wait_for_change(
         self, revisions: Mapping[Any, int], *, timeout: Duration | None = None
     ) -> dict[Key, Entry[V] | None]:
-        """Waits until at least one key no longer has the revision that is given for it, where 0 means no
-        entry. Returns the keys that it found changed, each with its entry, or None if that is gone.
+        """Waits until at least one key's revision differs from the revision given in ``revisions``. Revision
+        0 means that the key has no entry. Returns each changed key with its entry, or with None if the
+        entry is gone.
 
         It returns at once if a key has changed already, so no change between two calls is missed. It watches
         keys as :meth:`wait_for` does.
@@ -722,10 +736,10 @@ class Map(KeyedHandle[V], MapOf[V]):
         self, key: Key, function: Callable[[Any], V], default: Any = None, *, ttl: Duration | None = None,
         session: bool = False, keep_lifetime: bool = False, timeout: Duration | None = None
     ) -> Any:
-        """Sets the entry to ``function`` of its value, or of ``default`` if there is none, and returns the
-        new value. If another client changes the entry meanwhile, the function is called again; the entry
-        is set once. An error that the function raises is raised here, and nothing changes. Raises
-        Unreadable as :meth:`get` does.
+        """Calls ``function`` with the entry's value, stores the result in the entry, and returns it. If there
+        is no entry, ``function`` gets ``default``. If another client changes the entry meanwhile,
+        ``function`` is called again, but the entry is set only once. If ``function`` raises an error, this
+        call raises it too, and nothing changes. Raises Unreadable as :meth:`get` does.
         """
         return self._call_here(
             timeout, "compute", key, function, default, ttl=ttl, session=session, keep_lifetime=keep_lifetime
@@ -742,9 +756,9 @@ class Map(KeyedHandle[V], MapOf[V]):
     def get_many(
         self, keys: Iterable[Key], *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> dict[Key, V]:
-        """Returns the values of those ``keys`` that have entries. Each page of up to 1,000 keys and 256 KiB
-        of one partition is read atomically. In Python, a single ``str`` is iterated by character; pass
-        ``[key]``.
+        """Returns the values of the ``keys`` that have entries. The keys are read in pages, and each page is
+        read atomically. A page holds up to 1,000 keys and 256 KiB from one partition. In Python, a single
+        ``str`` is iterated by character; pass ``[key]``.
         """
         return self._call(timeout, "get_many", self._copy_iterable(keys), read=read)
 
@@ -752,9 +766,9 @@ class Map(KeyedHandle[V], MapOf[V]):
         self, items: Mapping[Any, V], *, ttl: Duration | None = None, session: bool = False,
         keep_lifetime: bool = False, timeout: Duration | None = None
     ) -> None:
-        """Sets all these entries, many in one command. A command sets up to 160 entries and 1 MiB of one
-        partition, and is atomic. With ``session`` or ``keep_lifetime``, it sets up to 80. If the call
-        fails, some commands may have taken effect.
+        """Sets all these entries, in batches. Each batch is one atomic command, and holds up to 160 entries
+        and 1 MiB for one partition. With ``session`` or ``keep_lifetime``, a batch holds up to 80
+        entries. If the call fails, some batches may have taken effect.
         """
         return self._call(timeout, "put_many", items, ttl=ttl, session=session, keep_lifetime=keep_lifetime)
 
@@ -762,18 +776,20 @@ class Map(KeyedHandle[V], MapOf[V]):
         self, *, prefix: str | bytes | None = None, timeout: Duration | None = None
     ) -> Entering[CachedMap[V]]:
         """Keeps a copy of the entries in this process, which a watch keeps up to date:
-        ``with map.cached() as entries:``. ``prefix`` limits it to keys of that type with this prefix.
+        ``with map.cached() as entries:``. ``prefix`` limits the copy to the keys that have this prefix
+        and the same type, str or bytes.
 
         ``entries`` is read like a dict: ``entries["a"]``, ``entries.get("a")``, ``"a" in entries``. Reading
-        does not wait. Do not change the values. The copy reflects everything that this client did or saw
-        before; another thread sees that a moment later. Other clients' changes appear as soon as their events
-        arrive. While the cluster cannot be reached, the entries stay as they were. The map's deletion may
-        show a moment late. A copy that falls behind the map's history lists it again, and may lack this
-        client's writes until then.
+        does not wait. Do not change the values. The copy includes every change that this client has made or
+        seen. Other threads see those changes a moment later. Other clients' changes appear as soon as their
+        events arrive. While the cluster cannot be reached, the entries stay as they were. The map's deletion
+        may show a moment late. If the copy falls so far behind that the map's history no longer has its next
+        change, it lists the map again. Until the listing is complete, the copy may lack this client's writes.
 
         Use it for maps that fit into memory and are read much more often than they change, such as settings.
-        If the client is closed or loses the right to read, the block and each read of ``entries`` raise that
-        error. While the client's token is no longer valid, only the reads raise ``PermissionDenied``.
+        If the client is closed or loses the right to read, the block and each read of ``entries`` raise the
+        corresponding error. While the client's token is invalid, reads raise ``PermissionDenied``, but the
+        block continues.
         """
         return self._enter(timeout, "cached", prefix=prefix)
 
@@ -784,11 +800,13 @@ class Map(KeyedHandle[V], MapOf[V]):
     def items(
         self, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[tuple[Key, V]]:
-        """Iterates over keys and values with ``for``, in no particular order. Each page of up to 1,000
-        entries and 256 KiB of one partition is read atomically. An entry that exists throughout comes
-        exactly once; one that is put or removed meanwhile may be missing.
+        """Iterates over keys and values with ``for``, in no particular order. The entries are read in pages,
+        and each page is read atomically. A page holds up to 1,000 entries and 256 KiB from one partition.
+        An entry that exists during the whole iteration is yielded exactly once. An entry that is put or
+        removed meanwhile may be missing.
 
-        In Python, callers that loop over the same iterator share the entries: each goes to one of them.
+        In Python, callers that loop over the same iterator share the entries: each entry goes to only one
+        caller.
         """
         return self._iterate(timeout, "items", read=read)
 
@@ -863,15 +881,16 @@ class Fence(Held):
     def check(self, *, timeout: Duration | None = None) -> bool:
         """Asks the cluster whether the grant is still held. Returns False if it is lost or released.
 
-        Use it as a step of a transaction: the other steps then take effect only while it is held, however
-        long the program was paused. Checking first and writing afterwards leaves a gap. Needs feature level
-        13.
+        Use this method as a step of a transaction. The other steps then take effect only while the grant is
+        held, however long the program was paused. A separate check before a write is not safe, because the
+        grant may be lost in between. Needs feature level 13.
         """
         return self._call(timeout, "check")
 
 
 class Grant(Fence):
-    """A lock that this client holds until it releases it or loses its lease.
+    """A lock that this client holds. The client holds the lock until it releases this grant or loses its
+    lease.
 
     ``with grant:`` runs a block and then releases the lock; see :class:`Lock`. A grant can be entered
     once.
@@ -885,24 +904,28 @@ class Lock(Handle, Acquirer[Grant]):
     ``with client.lock("name") as grant:`` holds the lock for a block. If the client cannot reach the
     cluster for its session timeout, it loses its lease: ``grant.lost`` is true then, and leaving the
     block raises SessionLost, unless the block raised another error. Leaving the block releases the lock.
+    If the block was cancelled, the release may take up to a second.
 
-    Only the fencing token, ``grant.token``, protects a resource outside the cluster: send it along, and have
-    the resource reject lower tokens. For co-located data, write in a transaction with the grant's ``check``.
+    Only the fencing token, ``grant.token``, protects a resource outside the cluster: send the token with each
+    request, and make the resource reject tokens below the highest that it has seen. For co-located data,
+    write in a transaction with the grant's ``check``.
 
-    Many threads may use one handle, and exclude each other. A task that acquires the lock twice waits for
-    itself, unless both handles are ``reentrant``: then it gets the lock again at once, with the same token,
-    and the lock is free when each of its grants is released.
+    Many threads may share one handle, and the lock still admits only one of them at a time. A task that
+    acquires the lock twice waits for itself, unless both calls use ``reentrant`` handles. In that case
+    the thread gets the lock again at once, with the same token. The lock becomes free when the thread has
+    released all its grants.
 
     ``delay`` protects resources that do not check tokens: if the client's session ends before the release,
-    the lock stays closed for this many seconds. A partitioned client has that time to notice.
+    the lock stays closed for this many seconds. That gives a partitioned client time to notice that it has
+    lost the lock.
 
     The cluster removes a lock 30 to 60 seconds after its last use. Handles keep working and tokens keep
     growing; only listings, ``exists`` and positions show the removal.
 
     In Python, a reentrant lock belongs to its calling task or thread. A call under ``asyncio.wait_for``
-    belongs to the waiting caller. A call under ``create_task``, ``gather`` or ``shield`` does not belong to
-    that caller, unless Python 3.11 waits for it with ``wait_for``. Do not keep a reentrant lock while its
-    thread returns to a
+    belongs to the waiting caller. A call under ``create_task``, ``gather`` or ``shield`` belongs to the new
+    task instead. The exception is Python 3.11, where such a call belongs to a caller that waits for it with
+    ``wait_for``. Do not keep a reentrant lock while its thread returns to a
     pool: the pool's next job would hold the lock, too.
 
     <!-- runnable -->
@@ -925,8 +948,8 @@ class Lock(Handle, Acquirer[Grant]):
         return self._call(timeout, "holder", read=read)
 
     def waiting(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int:
-        """Returns how many calls wait for the lock. Calls of a client that is gone count until its session
-        ends.
+        """Returns the number of calls that are waiting for the lock. The calls of a disconnected client are
+        counted until its session ends.
         """
         return self._call(timeout, "waiting", read=read)
 
@@ -940,12 +963,12 @@ class Value(Handle, Generic[V], ValueOf[V]):
     of keys does not matter. A value that is unset reads as None.
 
     Other clients may store bytes that are not a valid value. :meth:`get` and :meth:`get_and_set` then raise
-    ``quorate.Unreadable``. :meth:`entry` and watches return it in place of the value. It can be set again
-    and unset like any other.
+    ``quorate.Unreadable``. :meth:`entry` and watches return an ``Unreadable`` in place of the value. An
+    unreadable value can be set again or unset like any other value.
 
-    ``ttl`` is a time to live in seconds, above 0. It counts by the cluster's replicated time: a value never
-    expires early, but may be seen a little longer. That time stands still while the cluster is down. Setting
-    it again without ``ttl`` makes it permanent.
+    ``ttl`` is a time to live in seconds, above 0. It is measured on the cluster's replicated clock. A value
+    never expires early, but may stay visible a little longer. That clock stands still while the cluster is
+    down. Setting the value again without ``ttl`` makes it permanent.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
     write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
@@ -996,9 +1019,9 @@ class Value(Handle, Generic[V], ValueOf[V]):
     def check(self, *, revision: int, timeout: Duration | None = None) -> bool:
         """Returns whether the value has ``revision``, where 0 means that it is unset.
 
-        As a step of a transaction, it fails the transaction if the revision differs. That makes the other
-        steps conditional on a value that was only read. It changes nothing, causes no event, and needs only
-        the right to read. Needs feature level 15.
+        As a step of a transaction, it fails the transaction if the revision differs. So the other steps can
+        depend on a value that the transaction does not write. The check changes nothing, causes no event, and
+        needs only the right to read. Needs feature level 15.
         """
         return self._call(timeout, "check", revision=revision)
 
@@ -1038,11 +1061,13 @@ class Value(Handle, Generic[V], ValueOf[V]):
     def compare_and_set(
         self, old: V | None, new: V, *, ttl: Duration | None = None, timeout: Duration | None = None
     ) -> bool:
-        """Sets the value to ``new`` if it is ``old``, where None also means unset. Returns whether it did.
-        Both values together may have 1 MiB encoded. To compare by revision, see :meth:`replace`.
+        """Sets the value to ``new`` if the current value is ``old``. Returns whether it did. If ``old`` is
+        None, an unset value matches too. The two encoded values together may have at most 1 MiB. To
+        compare by revision, see :meth:`replace`.
 
-        It finds an equal value in any stored form, such as a dict in another order. If the stored bytes
-        differ from the encoding of ``old``, the call can take two more round trips.
+        An equal value matches even if it is stored in another form, such as a dict with its keys in another
+        order. If the stored bytes differ from the encoding of ``old``, the call can take two more round
+        trips.
         """
         return self._call(timeout, "compare_and_set", old, new, ttl=ttl)
 
@@ -1073,7 +1098,9 @@ class Value(Handle, Generic[V], ValueOf[V]):
         return self._call_here(timeout, "compute", function, default, ttl=ttl)
 
     def unset(self, *, revision: int | None = None, timeout: Duration | None = None) -> bool:
-        """Unsets the value; with ``revision``, only if the value still has it. Returns whether it did."""
+        """Unsets the value, and returns whether it did. If ``revision`` is given, the value is unset only if
+        it still has that revision.
+        """
         return self._call(timeout, "unset", revision=revision)
 
     def watch(
@@ -1095,18 +1122,19 @@ class Set(KeyedHandle):
 
     Elements are str, bytes or int (64-bit), at most 1 KiB, like the keys of a map; 1 and "1" differ. Anything
     else raises TypeError, or TooLarge, before it is sent. Other clients may store bytes that are not a valid
-    element. Listings and watches return a ``quorate.Unreadable`` in their place, which :meth:`remove`
-    accepts.
+    element. Listings and watches return a ``quorate.Unreadable`` in place of such bytes. :meth:`remove`
+    accepts that object.
 
-    A set has 16 partitions, unless ``partitions`` (1 to 1,024) or ``pinned`` (one) says otherwise when it is
-    created. Each element lives in one of them, by its hash. Calls about one element are linearizable. A call
-    about several elements is atomic within a partition at most.
+    A set has 16 partitions by default. When the set is created, ``partitions`` can choose from 1 to 1,024,
+    and ``pinned`` chooses a single partition. The hash of an element selects its partition. Calls about one
+    element are linearizable. A call about several elements is atomic within a partition at most.
 
-    ``ttl`` is a time to live in seconds, above 0. It counts by the cluster's replicated time: an element
-    never expires early, but may be seen a little longer. That time stands still while the cluster is down.
+    ``ttl`` is a time to live in seconds, above 0. It is measured on the cluster's replicated clock. An
+    element never expires early, but may stay visible a little longer. That clock stands still while the
+    cluster is down.
 
-    Watches report ``put`` for each element that is added, or added again, ``removed``, ``expired`` and
-    ``cleared``. The element is the event's key; there is no value.
+    Watches report the events ``put``, ``removed``, ``expired`` and ``cleared``. Adding an element causes a
+    ``put``, even if the set already has it. The element is the event's key; there is no value.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
     write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
@@ -1133,8 +1161,8 @@ class Set(KeyedHandle):
     """
 
     def add(self, element: Key, *, ttl: Duration | None = None, timeout: Duration | None = None) -> bool:
-        """Adds the element. Returns False if the set already had it; then only its time to live changes: to
-        ``ttl`` from now on, or forever without one.
+        """Adds the element. Returns False if the set already had it. In that case only the element's time to
+        live changes: it expires ``ttl`` from now, or never if ``ttl`` is None.
         """
         return self._call(timeout, "add", element, ttl=ttl)
 
@@ -1151,24 +1179,24 @@ class Set(KeyedHandle):
     def add_all(
         self, elements: Iterable[Key], *, ttl: Duration | None = None, timeout: Duration | None = None
     ) -> int:
-        """Adds all elements, like :meth:`add`, and returns how many were new. A command adds up to 200
-        elements of one partition and is atomic. If the call fails, some elements may have been added.
-        In Python, a single ``str`` is iterated by character, here and in the other calls on several
-        elements.
+        """Adds all elements, like :meth:`add`, and returns how many were new. The elements are sent in atomic
+        batches, each with up to 200 elements for one partition. If the call fails, some elements may have
+        been added. In Python, a single ``str`` is iterated by character, here and in the other calls on
+        several elements.
         """
         return self._call(timeout, "add_all", self._copy_iterable(elements), ttl=ttl)
 
     def discard_all(self, elements: Iterable[Key], *, timeout: Duration | None = None) -> int:
-        """Removes the elements and returns how many the set had, in commands like those of
-        :meth:`add_all`.
+        """Removes the elements, and returns how many of them were in the set. The elements are sent in
+        batches, as by :meth:`add_all`.
         """
         return self._call(timeout, "discard_all", self._copy_iterable(elements))
 
     def retain_all(self, elements: Iterable[Key], *, timeout: Duration | None = None) -> int:
-        """Removes every element that is not in ``elements``, and returns how many it removed. A command goes
-        through up to 200 elements of one partition and is atomic. An element that is added meanwhile may
-        stay. If the call fails, some elements may have been removed. In Python, a single ``str`` is
-        iterated by character; pass ``[element]`` to keep one string.
+        """Removes every element that is not in ``elements``, and returns how many it removed. The work is
+        done in atomic batches, each of which checks up to 200 elements of one partition. An element that
+        is added meanwhile may stay. If the call fails, some elements may have been removed. In Python, a
+        single ``str`` is iterated by character; pass ``[element]`` to keep one string.
         """
         return self._call(timeout, "retain_all", self._copy_iterable(elements))
 
@@ -1181,9 +1209,10 @@ class Set(KeyedHandle):
         return self._call(timeout, "clear")
 
     def elements(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Items[Key]:
-        """Iterates over the elements with ``for``, in no particular order. Each page of up to 1,000
-        elements and 256 KiB of one partition is read atomically. An element that exists throughout comes
-        exactly once; one that is added or removed meanwhile may be missing.
+        """Iterates over the elements with ``for``, in no particular order. The elements are read in pages,
+        and each page is read atomically. A page holds up to 1,000 elements and 256 KiB from one
+        partition. An element that exists during the whole iteration is yielded exactly once. An element
+        that is added or removed meanwhile may be missing.
         """
         return self._iterate(timeout, "elements", read=read)
 
@@ -1193,21 +1222,22 @@ class Set(KeyedHandle):
 
 
 class Queue(Handle, Generic[V]):
-    """A first-in, first-out queue shared by all clients. Each element is delivered to one of them.
+    """A first-in, first-out queue shared by all clients. Each element is delivered to only one client.
 
-    Elements are values like a map's. ``capacity`` (from 1) limits their number if it is given when the
-    queue is created. Offering to a full queue raises :class:`QueueFull` and changes nothing. A handle
-    without ``capacity`` uses the queue as it is. Pass ``capacity`` in every program, because the first write
-    creates the queue, even if that write is a ``take``. :meth:`configure` changes the capacity.
+    A queue accepts the same values as a map. ``capacity`` (at least 1) limits the number of elements, if it
+    is given when the queue is created. Offering to a full queue raises :class:`QueueFull` and changes
+    nothing. A handle without ``capacity`` uses the queue as it is. Pass ``capacity`` in every program,
+    because the first write creates the queue, even if that write is a ``take``. :meth:`configure` changes the
+    capacity.
 
     :meth:`poll` and :meth:`take` remove an element and deliver it to this caller only. If the call is
     cancelled, the element returns to its place. **An element is lost** if the client dies, or loses its
-    lease, after the queue has delivered it: there is no acknowledgement, and each element is delivered at
-    most once.
+    lease, after the queue has delivered the element. There is no acknowledgement, and each element is
+    delivered at most once.
 
     Other clients may offer bytes that are not a valid value. :meth:`poll` and :meth:`take` remove such an
     element and raise ``quorate.Unreadable``, whose ``data`` has the bytes. :meth:`peek` raises it, too.
-    Listings and watches continue, and return it in place of the element.
+    Listings and watches continue, and return an ``Unreadable`` in place of the element.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. ``read`` sets the consistency
     level of a read; the default is the handle's.
@@ -1235,7 +1265,8 @@ class Queue(Handle, Generic[V]):
         """Changes the capacity for all clients. 0 or None means no limit. Elements beyond the new capacity
         stay in the queue.
 
-        Handles that were opened with this capacity or an earlier one keep working. Needs feature level 13.
+        Handles that were opened with the new capacity, or with a previous capacity, keep working. Needs
+        feature level 13.
         """
         return self._call(timeout, "configure", capacity=capacity)
 
@@ -1246,10 +1277,10 @@ class Queue(Handle, Generic[V]):
         return self._call(timeout, "offer", value)
 
     def offer_many(self, values: Iterable[V], *, timeout: Duration | None = None) -> None:
-        """Appends the elements in their order. A command appends up to 200 elements and 1 MiB, either all of
-        them, consecutively, or none. Raises :class:`QueueFull` when a command finds no room; its
-        ``offered`` says how many elements were appended before. In Python, a single ``str`` is iterated
-        by character, and a dict by key.
+        """Appends the elements in order. They are sent in commands of up to 200 elements and 1 MiB. Each
+        command is atomic, and its elements are consecutive in the queue. Raises :class:`QueueFull` if a
+        command's elements do not fit. The error's ``offered`` is the number of elements that earlier
+        commands appended. In Python, a single ``str`` is iterated by character, and a dict by key.
         """
         return self._call(timeout, "offer_many", self._copy_iterable(values))
 
@@ -1267,8 +1298,8 @@ class Queue(Handle, Generic[V]):
         """Removes the first element and returns it; waits for one if the queue is empty. Waiting callers are
         served in the order of their calls.
 
-        Raises SessionLost if the lease is lost while waiting, Overloaded if too many callers wait. A
-        cancelled call leaves the queue as it was, unless the session ends first; withdrawing may take up to a
+        Raises SessionLost if the lease is lost while waiting, and Overloaded if too many callers wait. A
+        cancelled call leaves the queue as it was, unless the session ends first. Cancelling may take up to a
         second.
         """
         return self._call(timeout, "take")
@@ -1293,12 +1324,12 @@ class Queue(Handle, Generic[V]):
         return self._call(timeout, "peek", default, read=read)
 
     def size(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int:
-        """Returns the number of elements, without those on their way to a caller."""
+        """Returns the number of elements. An element that is being delivered to a caller does not count."""
         return self._call(timeout, "size", read=read)
 
     def clear(self, *, timeout: Duration | None = None) -> None:
-        """Removes all elements at once. An element on its way to a caller does not return, even if that call
-        is cancelled.
+        """Removes all elements at once. An element that is being delivered to a caller is not put back, even
+        if that call is cancelled.
         """
         return self._call(timeout, "clear")
 
@@ -1316,10 +1347,10 @@ class Queue(Handle, Generic[V]):
         self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
         progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: Duration | None = None
     ) -> Watch[V]:
-        """Watches the changes from now on: ``with queue.watch() as events``. An element that is offered or
-        returned is ``put``, one that is polled or taken is ``removed``; ``cleared`` means that all
-        elements were removed. An event's key is the element's index, which grows along the queue. The
-        options are those of :meth:`Map.watch`.
+        """Watches the changes from now on: ``with queue.watch() as events``. A ``put`` event means that an
+        element was offered, or was put back after a cancelled call. ``removed`` means that an element was
+        polled or taken. ``cleared`` means that all elements were removed. An event's key is the element's
+        index, which grows along the queue. The options are those of :meth:`Map.watch`.
         """
         return self._iterate(
             timeout, "watch", position=position, initial=initial, previous=previous, progress=progress,
@@ -1328,21 +1359,23 @@ class Queue(Handle, Generic[V]):
 
 
 class Election(Handle, Generic[V]):
-    """One leader at a time among all clients that campaign. Candidates lead in the order in which they came.
+    """Elects one leader at a time among all clients that campaign. Candidates lead in the order in which they
+    arrived.
 
-    ``with client.election("name").campaign("node-1") as term:`` waits until this client leads, then runs
-    the block. ``term.lost`` becomes true if the client cannot reach the cluster for its session timeout,
-    and leaving the block raises SessionLost, or if another client ends the term, which raises Deposed; an
-    error that the block raises itself takes precedence. Leaving the block resigns.
+    ``with client.election("name").campaign("node-1") as term:`` waits until this client leads, then
+    runs the block. If the client cannot reach the cluster for its session timeout, the block is cancelled and
+    SessionLost is raised. If another client ends the term, the block is cancelled and Deposed is raised. An
+    error that the block raises itself takes precedence. Leaving the block resigns. If the block was
+    cancelled, resigning may take up to a second.
 
     ``term.term`` is the fencing token. Send it along with the leader's requests, and have their receivers
-    reject lower ones: only that stops a previous leader that does not know yet that it was replaced.
+    reject lower tokens. Nothing else can stop a previous leader that does not yet know it was replaced.
 
-    A client may campaign several times at once; each is a candidate of its own. :meth:`observe` follows the
-    leaders.
+    A client may campaign several times at once; each campaign is a separate candidate. :meth:`observe`
+    reports each change of leader.
 
     The cluster removes an election without candidates 15 to 16 minutes after its last use. A watch or
-    :meth:`observe` counts as a use. Tokens keep growing.
+    :meth:`observe` counts as a use. Fencing tokens keep growing after a removal.
 
     <!-- runnable -->
     ```python
@@ -1363,7 +1396,7 @@ class Election(Handle, Generic[V]):
 
     def campaign(self, data: V | None = None, *, timeout: Duration | None = None) -> Entering[Term]:
         """Campaigns and leads for a ``with`` block; see :class:`Election`. ``data`` is a value of at
-        most 64 KiB that other clients see. Entering the block raises what :meth:`stand` does.
+        most 64 KiB that other clients see. Entering the block raises the same errors as :meth:`stand`.
         """
         return self._enter(timeout, "campaign", data)
 
@@ -1372,14 +1405,14 @@ class Election(Handle, Generic[V]):
         it is released or lost. :meth:`campaign` combines this call with a ``with`` block.
 
         Raises SessionLost if the lease is lost while waiting, Deposed if the candidate is evicted, and
-        Overloaded if there are too many candidates. A cancelled call leaves no candidate behind, which may
-        take up to a second.
+        Overloaded if there are too many candidates. If the call is cancelled, its candidate is removed within
+        a second.
         """
         return self._obtain(timeout, "stand", data)
 
     def resign(self, *, timeout: Duration | None = None) -> bool:
-        """Ends every term won through this handle, and returns whether there was one. Their ``with``
-        blocks keep running.
+        """Ends every term that was won through this handle. Returns whether any term was ended. The terms'
+        ``with`` blocks keep running.
         """
         return self._call(timeout, "resign")
 
@@ -1396,9 +1429,9 @@ class Election(Handle, Generic[V]):
         return self._call(timeout, "leadership", read=read)
 
     def observe(self, *, timeout: Duration | None = None) -> Items[Leadership[V]]:
-        """Yields the current leadership and then every change of it, for ``for``. ``leader`` is None
-        while there is no leader. Raises
-        what watches do.
+        """Yields the current leadership and then every change of it, for ``for``. ``leader`` is None while
+        there is no leader. Wrap the generator in ``contextlib.aclosing`` if you leave the loop early.
+        Raises the same errors as a watch.
         """
         return self._iterate(timeout, "observe")
 
@@ -1415,8 +1448,8 @@ class Election(Handle, Generic[V]):
         )
 
     def anoint(self, candidate: Candidate | int, *, timeout: Duration | None = None) -> bool:
-        """Makes a candidate the leader at once, and deposes the current one. Returns False if the candidate
-        has left the election, as :meth:`promote`, :meth:`demote` and :meth:`evict` do.
+        """Makes a candidate the leader at once, and deposes the current leader. Returns False if the
+        candidate has left the election, as :meth:`promote`, :meth:`demote` and :meth:`evict` do.
         """
         return self._call(timeout, "anoint", candidate)
 
@@ -1425,20 +1458,25 @@ class Election(Handle, Generic[V]):
         return self._call(timeout, "promote", candidate)
 
     def demote(self, candidate: Candidate | int, *, timeout: Duration | None = None) -> bool:
-        """Makes a candidate the last to lead. If it leads, it is deposed."""
+        """Moves a candidate to the end of the queue of candidates. If the candidate is the leader, it is
+        deposed.
+        """
         return self._call(timeout, "demote", candidate)
 
     def evict(self, candidate: Candidate | int, *, timeout: Duration | None = None) -> bool:
-        """Removes a candidate, whose campaign raises Deposed. If it leads, it is deposed."""
+        """Removes a candidate from the election. Its campaign raises Deposed. If the candidate is the leader,
+        it is deposed.
+        """
         return self._call(timeout, "evict", candidate)
 
 
 class List(Handle, Generic[V]):
     """Elements by index, shared by all clients.
 
-    Elements are values like a map's. Indexes are Python's: from 0, and below 0 from the end. Each call is
-    atomic, and access by index is fast in a list of millions, too. Other clients may insert and remove
-    elements at any time, so an index that you learned earlier may now be another element's.
+    Elements can be the same values as in a map. Indexes work as in Python: they start at 0, and negative
+    indexes count from the end. Each call is atomic. Access by index is fast even with millions of elements.
+    Other clients may insert and remove elements at any time, so an index that you learned earlier may now
+    refer to another element.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
     write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
@@ -1476,9 +1514,9 @@ class List(Handle, Generic[V]):
         return self._call(timeout, "insert", index, value)
 
     def extend(self, values: Iterable[V], *, timeout: Duration | None = None) -> None:
-        """Appends the values in their order. A command appends up to 200 values and 1 MiB and is atomic. If
-        the call fails, the first commands may have taken effect. In Python, a single ``str`` is iterated
-        by character; pass ``[value]``.
+        """Appends the values in their order. The call is split into commands. Each command atomically
+        appends up to 200 values and 1 MiB. If the call fails, the first commands may have taken effect.
+        In Python, a single ``str`` is iterated by character; pass ``[value]``.
         """
         return self._call(timeout, "extend", self._copy_iterable(values))
 
@@ -1529,8 +1567,9 @@ class List(Handle, Generic[V]):
         timeout: Duration | None = None
     ) -> Items[V]:
         """Iterates with ``for`` over the elements from ``start`` up to but not including ``stop`` (None: to
-        the end). Both count from 0. Each page of up to 1,000 elements and 256 KiB is read atomically. If
-        other clients insert or remove elements meanwhile, some elements may come twice or not at all.
+        the end). Neither index may be negative. Each page of up to 1,000 elements and 256 KiB is read
+        atomically. If other clients insert or remove elements meanwhile, some elements may come twice or
+        not at all.
         """
         return self._iterate(timeout, "slice", start, stop, read=read)
 
@@ -1542,13 +1581,13 @@ class List(Handle, Generic[V]):
         self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
         progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: Duration | None = None
     ) -> Watch[V]:
-        """Watches the changes from now on: ``with list.watch() as events``. Their kinds are
-        ``inserted``, ``put`` (replaced), ``removed`` and ``cleared``; an event's key is the index at that
-        moment. The options are those of :meth:`Map.watch`.
+        """Watches the changes from now on: ``with list.watch() as events``. Their kinds are ``inserted``,
+        ``put`` (replaced), ``removed`` and ``cleared``; an event's key is the element's index at the time
+        of the change. The options are those of :meth:`Map.watch`.
 
-        With ``initial``, the elements come first, as ``listed`` events. Changes among those that are already
-        listed may come in between. So a copy stays correct if it applies each event at its index, and treats
-        ``listed`` like ``inserted``.
+        With ``initial``, the elements come first, as ``listed`` events. Changes to elements that are already
+        listed may come in between. So a local copy of the list stays correct if you apply each event at its
+        index, and treat ``listed`` like ``inserted``.
         """
         return self._iterate(
             timeout, "watch", position=position, initial=initial, previous=previous, progress=progress,
@@ -1557,31 +1596,32 @@ class List(Handle, Generic[V]):
 
 
 class WorkQueue(Handle, Generic[V]):
-    """Tasks for workers. Each task is given to one worker at a time, until one completes it.
+    """A work queue, which distributes tasks to workers. Each task is assigned to one worker at a time, until
+    a worker completes it.
 
-    A worker has a task under its client's lease, which the client renews as long as it lives. If the worker
-    dies, freezes or is partitioned from the cluster, the lease ends and the next worker gets the task.
+    A worker holds a task under its client's lease. The client renews the lease for as long as it runs. If the
+    worker dies, freezes or is partitioned from the cluster, the lease ends and the next worker gets the task.
     The previous worker cannot complete it any more. So a task runs **at least once**: it may run twice if a
     worker is lost before the cluster knows that the task is done. ``task.token`` is a fencing token: send it
     along with changes outside the cluster, and reject lower tokens for the same task there.
 
     Workers get tasks with a higher ``priority`` first, and those of equal priority in the order in which they
     were submitted. A task that is returned takes its old place. From feature level 14 on, a task that keeps
-    failing goes behind the ready tasks of its priority: after its third attempt, when its pause or its
-    timeout ends, and after its tenth lost worker.
+    failing moves behind the ready tasks of the same priority. From its third attempt on, that happens
+    whenever its retry delay or its timeout ends. It also happens after the task has lost ten workers.
 
-    ``attempts`` (from 1) limits how often a task may fail, if it is given when the queue is created. After
-    that the task is a dead letter: :meth:`dead_letters` lists them, and :meth:`retry` queues one again.
-    Without it, a task is tried until a worker completes it. A handle without ``attempts`` uses the queue as
-    it is. Pass ``attempts`` in every program, because the first write creates the queue, even if that write
-    is a worker's ``take``. :meth:`configure` changes the limit.
+    ``attempts`` (at least 1) limits how often a task may fail, if it is given when the queue is created.
+    After that many failures, the task becomes a dead letter: :meth:`dead_letters` lists them, and
+    :meth:`retry` queues one again. Without ``attempts``, a task is tried until a worker completes it. A
+    handle without ``attempts`` uses the queue as it is. Pass ``attempts`` in every program, because the first
+    write creates the queue, even if that write is a worker's ``take``. :meth:`configure` changes the limit.
 
     An attempt does not count as failed if its worker is stopped, killed or partitioned. But a task may crash
     its workers: if ``attempts`` is given, a task that has lost 10 workers is a dead letter, too, and its
     ``reason`` says so.
 
-    Tasks are values like a map's. Every call waits for the cluster and raises ``QuorateError`` if that fails.
-    ``read`` sets the consistency level of a read; the default is the handle's.
+    A task can be any value that a map accepts. Every call waits for the cluster and raises ``QuorateError``
+    if that fails. ``read`` sets the consistency level of a read; the default is the handle's.
 
     <!-- runnable -->
     ```python
@@ -1609,16 +1649,17 @@ class WorkQueue(Handle, Generic[V]):
         self, value: V, *, priority: int = 0, delay: Duration = 0.0, ttl: Duration | None = None,
         key: str | None = None, timeout: Duration | None = None
     ) -> int:
-        """Adds a task and returns its id. Workers get it after ``delay`` seconds. The time for which the
-        cluster is down does not count.
+        """Adds a task and returns its id. The task becomes available to workers after ``delay`` seconds. Time
+        during which the cluster is down does not count toward the delay.
 
-        With ``ttl``, the task waits for a worker until that many seconds from now, and is then removed;
-        watches report ``expired``. It never ends early, but a worker may get it a little later. A worker that
-        has the task keeps it, and a dead letter stays. A task that returns after that time is removed.
+        With ``ttl``, the task is removed if it is still waiting for a worker that many seconds from now;
+        watches report ``expired``. The task never expires early, but a worker may still get it slightly after
+        its expiry time. An assigned task and a dead letter do not expire. If an assigned task returns to the
+        queue after its expiry time, it is removed.
 
         While a task with the same ``key`` is ready, delayed or assigned, the call changes nothing, and
         returns that task's id. The key is free again once the task is completed, removed, expired or dead.
-        It needs feature level 16.
+        ``key`` needs feature level 16.
         """
         return self._call(timeout, "submit", value, priority=priority, delay=delay, ttl=ttl, key=key)
 
@@ -1626,49 +1667,50 @@ class WorkQueue(Handle, Generic[V]):
         self, values: Iterable[V], *, priority: int = 0, delay: Duration = 0.0, ttl: Duration | None = None,
         timeout: Duration | None = None
     ) -> list[int]:
-        """Adds a task for each value and returns their ids. A command adds up to 200 tasks and 1 MiB, all of
-        them or none.
+        """Adds a task for each value and returns their ids. The tasks are sent in commands of up to 200 tasks
+        and 1 MiB. Each command is atomic.
         """
         return self._call(
             timeout, "submit_many", self._copy_iterable(values), priority=priority, delay=delay, ttl=ttl
         )
 
     def work(
-        self, n: int = 1, *, limit: Duration | None = None, retry_in: Duration | None = USUAL_BLOCK_PAUSE,
+        self, n: int = 1, *, limit: Duration | None = None, retry_in: Duration | None = DEFAULT_BLOCK_PAUSE,
         retry_max: Duration | None = None, timeout: Duration | None = None
     ) -> Work[V]:
         """Iterates over tasks for this worker, with ``for``, until :meth:`Work.close` is called. The worker
-        has at most ``n`` tasks at a time: the iteration waits until one of them is finished. Start a
-        block for each in a task group to work on several at once. A task that is lost, removed or past
+        has at most ``n`` tasks at a time: the iteration waits until one of them is finished. To work on
+        several tasks at once, run each task's block in a task group. A task that is lost, removed or past
         its timeout counts toward ``n`` only while its block runs.
 
         An error in a task's block ends the loop, too. Catch it around the block, so that one bad task does
         not stop the worker.
 
-        The arguments are those of :meth:`take`. The loop outlasts outages, lost sessions and a late token.
+        The arguments are those of :meth:`take`. The loop survives outages and lost sessions. It also survives
+        a delay in renewing the client's access token.
         """
         return self._iterate(timeout, "work", n, limit=limit, retry_in=retry_in, retry_max=retry_max)
 
     def take(
-        self, *, limit: Duration | None = None, retry_in: Duration | None = USUAL_BLOCK_PAUSE,
+        self, *, limit: Duration | None = None, retry_in: Duration | None = DEFAULT_BLOCK_PAUSE,
         retry_max: Duration | None = None, timeout: Duration | None = None
     ) -> Task[V]:
         """Waits for a task and returns it. Waiting workers are served in the order of their calls.
 
-        After ``limit`` seconds another worker gets the task, even if this one is alive, unless it is finished
-        or :meth:`Task.extend` was called. Use it for work that may hang. ``retry_in`` is for blocks that
-        raise an error: the task is tried again after this many seconds, or becomes a dead letter if it is
-        None. In Python, ``retry_max`` lets that pause double with each attempt, up to that many seconds. In
-        Python, the pause is a second if neither is given, and doubles after the tenth attempt, up to a
-        minute.
+        After ``limit`` seconds another worker gets the task, even if this one is alive, unless the task is
+        finished or :meth:`Task.extend` was called. Use ``limit`` for work that may hang. ``retry_in`` is for
+        blocks that raise an error: the task is tried again after this many seconds, or becomes a dead letter
+        if ``retry_in`` is None. In Python, ``retry_max`` lets that pause double with each attempt, up to that
+        many seconds. If neither ``retry_in`` nor ``retry_max`` is given in Python, the pause is one second.
+        After the tenth attempt, that default pause doubles each time, up to a minute.
 
-        Raises SessionLost if the lease is lost while waiting, Overloaded if too many workers wait. A
-        cancelled call leaves the queue as it was, which may take up to a second.
+        Raises SessionLost if the lease is lost while waiting, and Overloaded if too many workers wait. A
+        cancelled call leaves the queue as it was. Cancelling may take up to a second.
         """
         return self._obtain(timeout, "take", limit=limit, retry_in=retry_in, retry_max=retry_max)
 
     def try_take(
-        self, *, limit: Duration | None = None, retry_in: Duration | None = USUAL_BLOCK_PAUSE,
+        self, *, limit: Duration | None = None, retry_in: Duration | None = DEFAULT_BLOCK_PAUSE,
         retry_max: Duration | None = None, timeout: Duration | None = None
     ) -> Task[V] | None:
         """Takes a task without waiting. Returns None if no task is ready, if other workers wait, or if the
@@ -1677,11 +1719,11 @@ class WorkQueue(Handle, Generic[V]):
         return self._obtain(timeout, "try_take", limit=limit, retry_in=retry_in, retry_max=retry_max)
 
     def take_many(
-        self, n: int, *, limit: Duration | None = None, retry_in: Duration | None = USUAL_BLOCK_PAUSE,
+        self, n: int, *, limit: Duration | None = None, retry_in: Duration | None = DEFAULT_BLOCK_PAUSE,
         retry_max: Duration | None = None, timeout: Duration | None = None
     ) -> list[Task[V]]:
-        """Waits for a task like :meth:`take`, and returns it with further ones that are ready, in their
-        order. One round trip returns up to ``n`` tasks, at most 100 and about 256 KiB.
+        """Waits for a task like :meth:`take`, and then also takes further tasks that are ready. Returns up to
+        ``n`` tasks in queue order. One call returns at most 100 tasks and about 256 KiB.
         """
         return self._obtain(timeout, "take_many", n, limit=limit, retry_in=retry_in, retry_max=retry_max)
 
@@ -1696,7 +1738,8 @@ class WorkQueue(Handle, Generic[V]):
         """Changes how often a task may fail, for all clients. 0 or None means no limit. The limit applies to
         each task from its next failure on. Dead letters stay until you :meth:`retry` them.
 
-        Handles that were opened with this value or an earlier one keep working. Needs feature level 13.
+        Handles that were opened with the new value, or with a previous value, keep working. Needs feature
+        level 13.
         """
         return self._call(timeout, "configure", attempts=attempts)
 
@@ -1704,14 +1747,16 @@ class WorkQueue(Handle, Generic[V]):
         self, *, rate: int | None = None, per: Duration = 1.0, burst: int | None = None,
         running: int | None = None, timeout: Duration | None = None
     ) -> None:
-        """Limits what all workers together get from now on, and replaces the previous limits. None means no
-        limit.
+        """Limits how many tasks all workers together get from now on. Replaces the previous limits. None
+        means no limit.
 
         - ``rate`` tasks start in ``per`` seconds, at even intervals. Each attempt counts. After a pause,
           ``burst`` tasks may start together: by default one, plus as many as the rate allows in 50 ms.
-        - Workers have at most ``running`` tasks at once. 0 pauses the queue. Workers keep what they have.
+        - Workers have at most ``running`` tasks at once. 0 pauses the queue. Workers keep the tasks that they
+          already have.
 
-        Setting the same rate again does not let more tasks start, so each worker may call this.
+        Setting the same rate again does not reset the rate limiter, so every worker may call this method at
+        startup.
         """
         return self._call(timeout, "set_limits", rate=rate, per=per, burst=burst, running=running)
 
@@ -1720,8 +1765,8 @@ class WorkQueue(Handle, Generic[V]):
         return self._call(timeout, "limits", read=read)
 
     def retry(self, id: int, *, timeout: Duration | None = None) -> bool:
-        """Offers a dead letter or a delayed task to workers at once, with all its attempts and without a time
-        to live. Returns False if the task is neither.
+        """Makes a dead letter or a delayed task ready at once. The task's attempt count is reset, and its
+        time to live is removed. Returns False if the task is neither dead nor delayed.
         """
         return self._call(timeout, "retry", id)
 
@@ -1751,8 +1796,8 @@ class WorkQueue(Handle, Generic[V]):
         """Removes all tasks at once, also those that workers have, and the dead letters. Returns None.
 
         With ``waiting_only`` it removes only ready and delayed tasks, and returns their number. That takes
-        one round trip per 100 tasks. Workers may get some meanwhile, and tasks that are submitted meanwhile
-        stay.
+        one round trip per 100 tasks. Workers may take some of those tasks meanwhile, and tasks that are
+        submitted meanwhile stay.
         """
         return self._call(timeout, "clear", waiting_only=waiting_only)
 
@@ -1772,11 +1817,11 @@ class WorkQueue(Handle, Generic[V]):
         self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
         progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: Duration | None = None
     ) -> Watch[V]:
-        """Watches the changes from now on: ``with queue.watch() as events``. A task that is submitted is
-        ``put``. It is ``removed`` when it is completed or removed, ``returned`` when it waits again after
-        an attempt or a :meth:`retry`, ``died`` when it becomes a dead letter, and ``expired`` when its
-        time to live ends; ``cleared`` means that all tasks were removed. An event's key is the task's id.
-        The options are those of :meth:`Map.watch`.
+        """Watches the changes from now on: ``with queue.watch() as events``. A ``put`` event means that a
+        task was submitted, and ``removed`` that it was completed or removed. ``returned`` means that a
+        task is waiting again, after an attempt or a :meth:`retry`. ``died`` means that it became a dead
+        letter, and ``expired`` that its time to live ended. ``cleared`` means that all tasks were
+        removed. An event's key is the task's id. The options are those of :meth:`Map.watch`.
         """
         return self._iterate(
             timeout, "watch", position=position, initial=initial, previous=previous, progress=progress,
@@ -1804,16 +1849,17 @@ class Semaphore(Handle, Acquirer[Permit]):
     if none is free. ``with semaphore.acquire(3):`` holds three. Calls are served in their order:
     a call that wants many permits is not overtaken by later calls that want few.
 
-    ``permits`` sets the total number of permits if this call creates the semaphore; the default is 1. Another
-    handle must give the same number or none. :meth:`resize` changes the number later. Handles may then give
-    the first number, the current one or none.
+    ``permits`` sets the total number of permits if this call creates the semaphore; the default is 1. Other
+    handles must pass the same number, or omit ``permits``. :meth:`resize` changes the number later. After
+    that, a handle may pass either the initial number or the current number.
 
     If the client cannot reach the cluster for its session timeout, it loses its lease, and all of its
     permits become free together: ``grant.lost`` is true then, and leaving the block raises SessionLost,
-    unless the block raised another error. Leaving the block releases the permits.
+    unless the block raised another error. Leaving the block releases the permits. If the block was
+    cancelled, the release may take up to a second.
 
     Each grant has a fencing token, ``permit.token``, higher than all earlier ones. Any task may hold several
-    grants, and only the grant itself releases its permits.
+    grants, and permits can be released only through their grant.
 
     <!-- runnable -->
     ```python
@@ -1832,7 +1878,8 @@ class Semaphore(Handle, Acquirer[Permit]):
     """
 
     def acquire(self, permits: int = 1, *, timeout: Duration | None = None) -> Permit:
-        """Waits until this many permits are free and no earlier call waits for some, and takes them.
+        """Acquires ``permits`` permits. Waits until enough permits are free and all earlier calls have been
+        served.
 
         Raises TooFewPermits if the semaphore has fewer in total, SessionLost if the lease is lost while
         waiting, and Overloaded if too many calls wait. A cancelled call leaves neither a request nor a grant
@@ -1841,16 +1888,17 @@ class Semaphore(Handle, Acquirer[Permit]):
         return self._obtain(timeout, "acquire", permits)
 
     def try_acquire(self, permits: int = 1, *, timeout: Duration | None = None) -> Permit | None:
-        """Takes this many permits, or returns None if fewer are free or other calls wait. A cancelled call
-        leaves no grant behind.
+        """Acquires ``permits`` permits without waiting. Returns None if too few are free, or if other calls
+        are waiting. A cancelled call leaves no grant behind.
         """
         return self._obtain(timeout, "try_acquire", permits)
 
     def configure(self, *, permits: int, timeout: Duration | None = None) -> None:
-        """Changes the total number of permits like :meth:`resize`, whatever number this handle was opened
-        with.
+        """Changes the total number of permits, like :meth:`resize`. It does not matter which number this
+        handle was opened with.
 
-        Handles that were opened with this number or an earlier one keep working. Needs feature level 13.
+        Handles that were opened with the new number, or with a previous number, keep working. Needs feature
+        level 13.
         """
         return self._call(timeout, "configure", permits=permits)
 
@@ -1882,15 +1930,15 @@ class ReadWriteLock(Handle):
 
     ``with client.read_write_lock("name").read():`` holds it for a block together with other readers,
     and ``.write()`` holds it exclusively. Requests are served in their order, so a writer waits only for
-    those that came before it: readers that come later wait until it is done. :meth:`WriteGrant.downgrade`
+    earlier requests. Readers that come later wait until the writer is done. :meth:`WriteGrant.downgrade`
     turns a writer into a reader.
 
     If the client cannot reach the cluster for its session timeout, it loses its lease: ``grant.lost`` is
     true then, and leaving the block raises SessionLost, unless the block raised another error. Leaving
-    the block releases the lock.
+    the block releases the lock. If the block was cancelled, the release may take up to a second.
 
-    A writer's fencing token, ``grant.token``, is higher than those of all previous holders. Send it along
-    with each write, and have the resource reject lower tokens than that of the last writer.
+    A writer's fencing token, ``grant.token``, is higher than those of all previous holders. Send the token
+    with each write, and make the resource reject tokens below the last writer's token.
 
     The lock is not reentrant: a thread that holds it for reading and asks to write waits for itself.
 
@@ -1935,12 +1983,12 @@ class CounterMap(KeyedHandle):
     negative, and a number that becomes 0 stays until :meth:`remove` or :meth:`remove_zeros`.
 
     As a multiset, a key is an element and its number says how often it is there. :meth:`add_many` adds
-    elements, :meth:`discard` takes some away but never more than there are, :meth:`total` counts all of them,
-    and :meth:`most_common` lists the most frequent ones.
+    elements, :meth:`discard` removes copies of an element but never goes below 0, :meth:`total` counts all of
+    them, and :meth:`most_common` lists the most frequent ones.
 
-    It has 16 partitions, unless ``partitions`` (1 to 1,024) or ``pinned`` (one) says otherwise when it is
-    created. Each key lives in one of them, by its hash. Calls about one key are linearizable. A call about
-    several keys is atomic within a partition at most.
+    A counter map has 16 partitions by default. When you create it, ``partitions`` sets another count (1 to
+    1,024), and ``pinned`` gives it a single partition. The hash of a key selects its partition. Calls about
+    one key are linearizable. A call about several keys is at best atomic within each partition.
 
     Watches report ``put`` with the new number, ``removed`` and ``cleared``.
 
@@ -2017,8 +2065,8 @@ class CounterMap(KeyedHandle):
         """Adds a number to each key of a mapping, or 1 for each element of another iterable, like
         ``collections.Counter.update``.
 
-        A command changes up to 150 keys of one partition, all of them or none. Raises OverflowRefused like
-        :meth:`add`. If the call fails, some commands may have taken effect.
+        The call is split into commands. Each command atomically changes up to 150 keys of one partition.
+        Raises OverflowRefused like :meth:`add`. If the call fails, some commands may have taken effect.
         """
         return self._call(timeout, "add_many", self._copy_iterable(counts))
 
@@ -2034,8 +2082,8 @@ class CounterMap(KeyedHandle):
         return self._call(timeout, "remove", key)
 
     def remove_zeros(self, *, timeout: Duration | None = None) -> int:
-        """Removes all entries whose number is 0 and returns how many. The time that it takes depends only on
-        how many such entries there are. A command removes up to 150 entries of one partition.
+        """Removes all entries whose number is 0 and returns how many. The duration depends only on the number
+        of such entries. Each command removes up to 150 entries of one partition.
         """
         return self._call(timeout, "remove_zeros")
 
@@ -2066,7 +2114,8 @@ class CounterMap(KeyedHandle):
         self, limit: int | None = None, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[tuple[Key, int]]:
         """Iterates over keys and numbers with ``for``, the highest number first, and ends after
-        ``limit`` entries (None: all). It reads only what it returns, and a page of each partition.
+        ``limit`` entries (None: all). It reads only the entries that it returns, plus one page of each
+        partition.
 
         Each page is read atomically. An entry whose number changes meanwhile may come twice or not at
         all.
@@ -2083,21 +2132,23 @@ class CounterMap(KeyedHandle):
 class Multimap(Handle, Generic[V]):
     """Several values for each key, shared by all clients.
 
-    A key has each value once, and its values keep the order in which they were put. Keys and values are like
-    those of a map. 1, 1.0 and True are different values; the order of dicts' keys does not matter. Putting,
-    finding and removing a value takes as long in a key with a million values as in one with few.
+    A key cannot have the same value twice, and its values keep the order in which they were put. Keys and
+    values are like those of a map. 1, 1.0 and True are different values; the order of dicts' keys does not
+    matter. Putting, finding and removing a value takes the same time whether the key has a million values or
+    only a few.
 
-    It has 16 partitions, unless ``partitions`` (1 to 1,024) or ``pinned`` (one) says otherwise when it is
-    created. All values of a key live in one of them, by the key's hash. Calls about one key are linearizable.
-    A call about several keys is atomic within a partition at most.
+    A multimap has 16 partitions by default. When it is created, ``partitions`` can choose from 1 to 1,024,
+    and ``pinned`` chooses a single partition. All values of a key live in the partition that the key's hash
+    selects. Calls about one key are linearizable. A call about several keys is atomic within a partition at
+    most.
 
     Other clients may store bytes that are not a valid value. Listings and watches return a
     ``quorate.Unreadable`` in their place.
 
     In Python, a multimap with ``type=`` normalizes equal values to one form: for example, ``Decimal("1.5")``
     for ``Decimal("1.50")``, 0.0 for -0.0, and UTC for other time zones. An older class or another language
-    may have stored another form. So ``contains`` and ``remove`` read all values of the key if they do not
-    find their value in that form, and ``put`` first reads the key's oldest 100 values.
+    may have stored another form. So if ``contains`` or ``remove`` does not find the normalized form, it reads
+    all values of the key. For the same reason, ``put`` first reads the key's oldest 100 values.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
     write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
@@ -2132,8 +2183,8 @@ class Multimap(Handle, Generic[V]):
 
     def values(self, key: Key, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Items[V]:
         """Iterates with ``for`` over the values of ``key``, in the order in which they were put. Each
-        page of up to 1,000 values and 256 KiB is read atomically. A value that exists throughout comes
-        exactly once; one that is put or removed meanwhile may be missing.
+        page of up to 1,000 values and 256 KiB is read atomically. A value that exists during the whole
+        iteration is yielded exactly once. A value that is put or removed meanwhile may be missing.
         """
         return self._iterate(timeout, "values", key, read=read)
 
@@ -2160,9 +2211,9 @@ class Multimap(Handle, Generic[V]):
         return self._call(timeout, "put", key, value)
 
     def put_many(self, items: Iterable[tuple[Key, V]], *, timeout: Duration | None = None) -> int:
-        """Puts pairs of keys and values in their order, like :meth:`put`, and returns how many were new. A
-        command puts up to 160 values and 1 MiB of one partition, and is atomic. If the call fails, some
-        commands may have taken effect.
+        """Puts (key, value) pairs in order, like :meth:`put`, and returns how many were new. The pairs are
+        sent in batches. Each batch is one atomic command, and holds up to 160 values and 1 MiB for one
+        partition. If the call fails, some batches may have taken effect.
         """
         return self._call(timeout, "put_many", self._copy_iterable(items))
 
@@ -2175,10 +2226,11 @@ class Multimap(Handle, Generic[V]):
         return self._call(timeout, "remove_all", key)
 
     def replace_values(self, key: Key, values: Iterable[V], *, timeout: Duration | None = None) -> int:
-        """Removes all values of ``key``, puts these in their place, and returns how many it had.
+        """Replaces all values of ``key`` with ``values``. Returns the number of values that the key had
+        before.
 
-        That is atomic for up to 160 values and 1 MiB. Further ones follow in commands like those of
-        :meth:`put_many`; if the call fails, some may be missing.
+        The replacement is atomic for up to 160 values and 1 MiB. Further values are added in batches, as by
+        :meth:`put_many`. If the call fails, some of those values may be missing.
         """
         return self._call(timeout, "replace_values", key, self._copy_iterable(values))
 
@@ -2199,8 +2251,8 @@ class Multimap(Handle, Generic[V]):
     def items(
         self, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[tuple[Key, V]]:
-        """Iterates with ``for`` over pairs of a key and one of its values. The values of a key come one
-        after the other, in their order; the keys in no particular order. Pages are like those of
+        """Iterates with ``for`` over (key, value) pairs. The values of one key are yielded consecutively, in
+        their order. The keys come in no particular order. The pairs are read in pages, as by
         :meth:`values`.
         """
         return self._iterate(timeout, "items", read=read)
@@ -2233,15 +2285,16 @@ class Multimap(Handle, Generic[V]):
 class Group(Handle, Generic[V, M, R]):
     """A group of clients that know each other: for service discovery, and for work among peers.
 
-    ``with client.group("web").join("web-1", {"port": 80}) as membership:`` is a member for a
-    block. All clients see the members and their metadata, and :meth:`watch` reports who joins and leaves. If
-    a client dies or cannot reach the cluster, the others see its member leave within its session timeout.
+    ``with client.group("web").join("web-1", {"port": 80}) as membership:`` makes this client a
+    member for the duration of the block. All clients see the members and their metadata, and :meth:`watch`
+    reports who joins and leaves. If a client dies or cannot reach the cluster, the others see its member
+    leave within its session timeout.
 
-    Members receive messages and acknowledge them: :meth:`send` to one, :meth:`send_any`, :meth:`send_all`.
-    Senders need not be members.
+    Members receive messages and acknowledge them. :meth:`send` addresses a specific member, :meth:`send_any`
+    any one member, and :meth:`send_all` every member. Senders need not be members.
 
-    In Python, ``type=`` is the class of the metadata. ``message_type=`` and ``reply_type=`` are those of
-    messages and replies.
+    In Python, ``type=`` is the class of the metadata. ``message_type=`` and ``reply_type=`` are the classes
+    of messages and replies.
 
     These are groups of your programs. A *Raft group* is something else: nodes that replicate a part of all
     data. On the command line, this type is ``quorate client-group``, and ``quorate group`` is about Raft
@@ -2273,15 +2326,15 @@ class Group(Handle, Generic[V, M, R]):
         lost.
 
         ``id`` names the member, and ``metadata`` is a value of at most 64 KiB that all clients see. If
-        another client is the member ``id``, the call waits until that one leaves. So a program that was
+        another client is the member ``id``, the call waits until that client leaves. So a program that was
         killed can be restarted with its id at once, and joins when its previous session has ended.
 
         ``grace``: if the lease is lost, the member stays in the group for this many seconds, marked as lost.
         If it joins again meanwhile, it gets the messages that wait for it. Without ``grace`` it leaves at
         once.
 
-        A cancelled call leaves no member behind, which may take up to a second. At a quota or on a full disk,
-        only a lost member can join, with metadata that is no larger.
+        If the call is cancelled, its member is removed within a second. While a quota is reached or a disk is
+        full, only a lost member can join, and its metadata must not grow.
         """
         return self._obtain(timeout, "join", id, metadata, grace=grace)
 
@@ -2296,10 +2349,11 @@ class Group(Handle, Generic[V, M, R]):
         self, id: Key, metadata: V | None = None, *, grace: Duration | None = None,
         timeout: Duration | None = None
     ) -> Entering[Registration[V, M, R]]:
-        """Stays a member for a block: ``with group.register("web-1", address):``. The block begins once
-        the member has joined, as by :meth:`join`, and the member leaves at its end.
+        """Keeps this client a member for the duration of a block: ``with group.register("web-1",
+        address):``. The block begins once the member has joined, as with :meth:`join`. The member leaves
+        when the block ends.
 
-        If the lease is lost or the group deleted, the block continues, and the client joins again with the
+        If the lease is lost or the group is deleted, the block continues, and the client joins again with the
         latest metadata. Another client may take the id first, so the block does not exclude others as a lock
         does. If the client is closed or loses the right to write, the block and the registration's calls
         raise that error.
@@ -2307,7 +2361,7 @@ class Group(Handle, Generic[V, M, R]):
         return self._enter(timeout, "register", id, metadata, grace=grace)
 
     def cached(self, *, timeout: Duration | None = None) -> Entering[CachedMap[Member[V]]]:
-        """Keeps the members in this process, by id: ``with group.cached() as members:``. Like
+        """Caches the members in this process, by id: ``with group.cached() as members:``. Like
         :meth:`members`, it includes lost members during their grace period. Otherwise it works like
         :meth:`Map.cached`.
         """
@@ -2339,23 +2393,23 @@ class Group(Handle, Generic[V, M, R]):
         """Sends a message of at most 64 KiB to a member, and waits until the member acknowledges it. Returns
         None if there is no such member, or if it leaves before acknowledging.
 
-        The members' :meth:`Membership.receive` delivers the messages to one member in the order in which they
-        were sent. If the call is cancelled, or the sender's lease is lost, a message that no member has
-        received is not delivered.
+        A member receives its messages from :meth:`Membership.receive` in the order in which they were sent.
+        If this call is cancelled or the sender's lease is lost, the message is dropped, unless the member has
+        already received it.
         """
         return self._call(timeout, "send", id, value)
 
     def send_any(self, value: M, *, timeout: Duration | None = None) -> Reply[R]:
-        """Sends a message to any one member, and waits until a member acknowledges it. It goes to the member
-        that has waited longest, and to another member if that one leaves before it acknowledges. Waits if
-        there is no member.
+        """Sends a message to any one member, and waits until a member acknowledges it. The message goes to
+        the member that has waited longest. If that member leaves without acknowledging, it goes to another
+        member. If the group has no members, the call waits for one.
         """
         return self._call(timeout, "send_any", value)
 
     def send_all(self, value: M, *, timeout: Duration | None = None) -> list[Reply[R]]:
-        """Sends a message to every member that is not lost, and waits until each has acknowledged it or left.
-        Returns the replies. Each member gets a message of its own, 200 at a time, so two calls at the same
-        time may reach the members in different orders.
+        """Sends a message to every member that is not lost, and waits until each has acknowledged it or
+        left. Returns the replies. Each member gets a separate message, and 200 messages are sent at a
+        time. So two concurrent calls may reach the members in different orders.
         """
         return self._call(timeout, "send_all", value)
 
@@ -2375,14 +2429,15 @@ class Group(Handle, Generic[V, M, R]):
 
 
 class SortedMap(Map[V], SortedMapOf[V]):
-    """A map whose entries are in the order of their keys: ints, then bytes, then strs, each in its own order
-    (strs by code point). It has all methods of :class:`Map`, and finds neighbours, ranges and both ends.
+    """A map whose entries are sorted by key. Int keys come first, then bytes, then strs. Strs are sorted by
+    code point. A sorted map has all methods of :class:`Map`. It can also find a key's neighbours, a range
+    of keys, and the first and last entries.
 
     A sorted map has one partition by default, so that each call sees and changes one consistent state:
     :meth:`first`, :meth:`pop_first` and :meth:`append` are atomic, and cost the same for ten entries and for
     a million. In return, one Raft group carries the whole load. With ``partitions`` (1 to 1,024), given when
     the map is created, keys are spread over many groups by their hash. Calls about one key then scale as in a
-    map, but a call that concerns the order asks each partition separately, and is not atomic.
+    map, but a call that depends on the order of keys asks each partition separately, and is not atomic.
 
     <!-- runnable -->
     ```python
@@ -2416,13 +2471,13 @@ class SortedMap(Map[V], SortedMapOf[V]):
     def floor(
         self, key: Key, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> tuple[Key, V] | None:
-        """Returns the entry of ``key``, or else the last one before it; None if there is none."""
+        """Returns the entry with the greatest key that is at most ``key``, or None if there is none."""
         return self._call(timeout, "floor", key, read=read)
 
     def ceiling(
         self, key: Key, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> tuple[Key, V] | None:
-        """Returns the entry of ``key``, or else the first one after it; None if there is none."""
+        """Returns the entry with the smallest key that is at least ``key``, or None if there is none."""
         return self._call(timeout, "ceiling", key, read=read)
 
     def lower(
@@ -2439,8 +2494,8 @@ class SortedMap(Map[V], SortedMapOf[V]):
 
     def pop_first(self, *, timeout: Duration | None = None) -> tuple[Key, V] | None:
         """Removes the first entry and returns its key and value, or None if the map is empty. A call that is
-        cancelled, or fails without an outcome, may have removed the entry. With several partitions, an
-        earlier entry may be added meanwhile.
+        cancelled, or fails without an outcome, may have removed the entry. With several partitions, the
+        call is not atomic: another client may add a smaller key while it runs.
         """
         return self._call(timeout, "pop_first")
 
@@ -2452,13 +2507,13 @@ class SortedMap(Map[V], SortedMapOf[V]):
         self, prefix: str | bytes, value: V, *, ttl: Duration | None = None, session: bool = False,
         timeout: Duration | None = None
     ) -> Key:
-        """Adds an entry with a new key, and returns the key: ``prefix`` and a number of 16 digits, as in
-        ``job-0000000000000042``. Numbers only grow and are never used again, so the entries of a prefix
-        are in the order of their calls. Some numbers may be skipped.
+        """Adds an entry with a new key, and returns the key. The key is ``prefix`` followed by a 16-digit
+        number, as in ``job-0000000000000042``. Numbers only grow and are never reused, so the entries with
+        one prefix are sorted in the order in which they were appended. Some numbers may be skipped.
 
-        ``ttl`` and ``session`` are as in :meth:`put`. If the call is cancelled, an entry of the session is
-        removed again. With several partitions, calls that overlap may become
-        visible in another order.
+        ``ttl`` and ``session`` are as in :meth:`put`. If the call is cancelled, an entry that it created with
+        ``session`` is removed again. With several partitions, the entries of concurrent calls may become
+        visible in a different order than their numbers.
         """
         return self._call(timeout, "append", prefix, value, ttl=ttl, session=session)
 
@@ -2467,12 +2522,12 @@ class SortedMap(Map[V], SortedMapOf[V]):
         reverse: bool = False, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[tuple[Key, V]]:
         """Iterates over keys and values from ``start`` to before ``end``, in order, with ``for``. A bound of
-        None leaves that side open. ``limit`` is the most entries to return. ``reverse`` begins with the
-        last one.
+        None leaves that side open. ``limit`` is the maximum number of entries to return. ``reverse``
+        iterates from the last entry backwards.
 
-        Entries are read in pages of up to 1,000 entries and 256 KiB, each atomically; :meth:`pages` shows
-        them with their positions. An entry that exists throughout comes exactly once. Raises Deleted if the
-        map is deleted meanwhile.
+        Entries are read in pages of up to 1,000 entries and 256 KiB, and each page is read atomically.
+        :meth:`pages` yields the pages with their positions. An entry that exists during the whole iteration
+        is yielded exactly once. Raises Deleted if the map is deleted meanwhile.
         """
         return self._iterate(timeout, "range", start, end, limit=limit, reverse=reverse, read=read)
 
@@ -2480,8 +2535,8 @@ class SortedMap(Map[V], SortedMapOf[V]):
         self, prefix: str | bytes, *, limit: int | None = None, reverse: bool = False,
         read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[tuple[Key, V]]:
-        """Iterates over the entries whose keys begin with ``prefix`` and are of its type, like
-        :meth:`range`.
+        """Iterates like :meth:`range` over the entries whose keys begin with ``prefix``. Only keys of the
+        same type as ``prefix``, str or bytes, match.
         """
         return self._iterate(timeout, "prefix", prefix, limit=limit, reverse=reverse, read=read)
 
@@ -2490,9 +2545,9 @@ class SortedMap(Map[V], SortedMapOf[V]):
         limit: int | None = None, reverse: bool = False, read: ReadLevel | None = None,
         timeout: Duration | None = None
     ) -> Items[Page[tuple[Key, V]]]:
-        """Iterates over the pages of a range, or of a prefix. Each page has the ``items`` and the
-        ``position`` at which it shows the map: all changes of every partition up to there, and no later
-        one. An empty range has one page.
+        """Iterates over the pages of a range, or of a prefix. Each page has ``items`` and a ``position``.
+        The page reflects all changes of every partition up to that position, and no later change. An
+        empty range has one page.
         """
         return self._iterate(
             timeout, "pages", start, end, prefix=prefix, limit=limit, reverse=reverse, read=read
@@ -2516,8 +2571,8 @@ class SortedMap(Map[V], SortedMapOf[V]):
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
         read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> int:
-        """Returns the number of entries of a range, or of a prefix. It reads their keys, in pages like those
-        of :meth:`range`; :meth:`size` counts all entries without reading any.
+        """Returns the number of entries in a range, or with a prefix. The call reads all their keys, in pages
+        as :meth:`range` does. To count all entries without reading them, use :meth:`size`.
         """
         return self._call(timeout, "count", start, end, prefix=prefix, read=read)
 
@@ -2536,8 +2591,9 @@ class SortedMap(Map[V], SortedMapOf[V]):
 
 
 class SortedSet(Set):
-    """A set whose elements are in order: ints, then bytes, then strs, each in its own order (strs by code
-    point). It has all methods of :class:`Set`, and finds neighbours, ranges and both ends.
+    """A set whose elements are sorted. Ints come first, then bytes, then strs. Strs are sorted by code point.
+    A sorted set has all methods of :class:`Set`. It can also find an element's neighbours, a range of
+    elements, and the first and last elements.
 
     Like a sorted map, it has one partition by default, so that each call sees and changes one consistent
     state. With ``partitions`` (1 to 1,024), given when the set is created, elements are spread over many
@@ -2572,13 +2628,13 @@ class SortedSet(Set):
     def floor(
         self, element: Key, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Key | None:
-        """Returns ``element`` if the set has it, or else the last one before it; None if there is none."""
+        """Returns the greatest element that is at most ``element``, or None if there is none."""
         return self._call(timeout, "floor", element, read=read)
 
     def ceiling(
         self, element: Key, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Key | None:
-        """Returns ``element`` if the set has it, or else the first one after it; None if there is none."""
+        """Returns the smallest element that is at least ``element``, or None if there is none."""
         return self._call(timeout, "ceiling", element, read=read)
 
     def lower(
@@ -2595,8 +2651,8 @@ class SortedSet(Set):
 
     def pop_first(self, *, timeout: Duration | None = None) -> Key | None:
         """Removes the first element and returns it, or None if the set is empty. A call that is cancelled, or
-        fails without an outcome, may have removed the element. With several partitions, an earlier element
-        may be added meanwhile.
+        fails without an outcome, may have removed the element. With several partitions, the call is not
+        atomic: another client may add a smaller element while it runs.
         """
         return self._call(timeout, "pop_first")
 
@@ -2607,8 +2663,8 @@ class SortedSet(Set):
     def append(
         self, prefix: str | bytes, *, ttl: Duration | None = None, timeout: Duration | None = None
     ) -> Key:
-        """Adds a new element and returns it: ``prefix`` and a number of 16 digits. Numbers only grow and are
-        never used again; see :meth:`SortedMap.append`.
+        """Adds a new element and returns it. The element is ``prefix`` followed by a 16-digit number. Numbers
+        only grow and are never reused; see :meth:`SortedMap.append`.
         """
         return self._call(timeout, "append", prefix, ttl=ttl)
 
@@ -2616,13 +2672,13 @@ class SortedSet(Set):
         self, start: Key | None = None, end: Key | None = None, *, limit: int | None = None,
         reverse: bool = False, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[Key]:
-        """Iterates over the elements from ``start`` to before ``end``, in order, with ``for``. A bound of
-        None leaves that side open. ``limit`` is the most elements to return. ``reverse`` begins with the
-        last one.
+        """Iterates over the elements from ``start`` to before ``end``, in order, with ``for``. A bound
+        of None leaves that side open. ``limit`` is the maximum number of elements to return. ``reverse``
+        iterates from the last element backwards.
 
-        Elements are read in pages of up to 1,000, each atomically; :meth:`pages` shows them with their
-        positions. An element that exists throughout comes exactly once. Raises Deleted if the set is deleted
-        meanwhile.
+        Elements are read in pages of up to 1,000, and each page is read atomically. :meth:`pages` yields the
+        pages with their positions. An element that exists during the whole iteration is yielded exactly once.
+        Raises Deleted if the set is deleted meanwhile.
         """
         return self._iterate(timeout, "range", start, end, limit=limit, reverse=reverse, read=read)
 
@@ -2630,7 +2686,9 @@ class SortedSet(Set):
         self, prefix: str | bytes, *, limit: int | None = None, reverse: bool = False,
         read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[Key]:
-        """Iterates over the elements that begin with ``prefix`` and are of its type, like :meth:`range`."""
+        """Iterates like :meth:`range` over the elements that begin with ``prefix``. Only elements of the same
+        type as ``prefix``, str or bytes, match.
+        """
         return self._iterate(timeout, "prefix", prefix, limit=limit, reverse=reverse, read=read)
 
     def pages(
@@ -2638,9 +2696,9 @@ class SortedSet(Set):
         limit: int | None = None, reverse: bool = False, read: ReadLevel | None = None,
         timeout: Duration | None = None
     ) -> Items[Page[Key]]:
-        """Iterates over the pages of a range, or of a prefix. Each page has the ``items`` and the
-        ``position`` at which it shows the set: all changes of every partition up to there, and no later
-        one. An empty range has one page.
+        """Iterates over the pages of a range, or of a prefix. Each page has ``items`` and a ``position``.
+        The page reflects all changes of every partition up to that position, and no later change. An
+        empty range has one page.
         """
         return self._iterate(
             timeout, "pages", start, end, prefix=prefix, limit=limit, reverse=reverse, read=read
@@ -2654,8 +2712,8 @@ class SortedSet(Set):
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
         read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> int:
-        """Returns the number of elements of a range, or of a prefix. It reads them, in pages like those of
-        :meth:`range`; :meth:`size` counts all elements without reading any.
+        """Returns the number of elements in a range, or with a prefix. The call reads all those elements, in
+        pages as :meth:`range` does. To count all elements without reading them, use :meth:`size`.
         """
         return self._call(timeout, "count", start, end, prefix=prefix, read=read)
 
@@ -2678,7 +2736,7 @@ class Latch(Handle):
     started".
 
     ``count`` sets the initial count if this call creates the latch; the default is 1. Another handle must
-    give the same number or none. A latch stays open once its count is 0, until :meth:`reset`.
+    give the same number, or omit it. A latch stays open once its count is 0, until :meth:`reset`.
 
     <!-- runnable -->
     ```python
@@ -2705,8 +2763,8 @@ class Latch(Handle):
     def wait(self, *, timeout: Duration | None = None) -> None:
         """Waits until the count is 0.
 
-        Raises SessionLost if the lease is lost while waiting, and Overloaded if too many calls wait. A
-        cancelled call leaves nothing behind, which may take up to a second.
+        Raises SessionLost if the lease is lost while waiting, and Overloaded if too many calls wait. If the
+        call is cancelled, its waiter is removed within a second.
         """
         return self._call(timeout, "wait")
 
@@ -2716,9 +2774,10 @@ class Latch(Handle):
 
     def configure(self, *, count: int, timeout: Duration | None = None) -> None:
         """Changes the initial count, which :meth:`reset` restores. A latch that was counted down or reset
-        keeps its current count until then.
+        keeps its current count until the next reset.
 
-        Handles that name this value or an earlier one keep working. Needs feature level 13.
+        Handles that were opened with the new count, or with an earlier count, keep working. Needs feature
+        level 13.
         """
         return self._call(timeout, "configure", count=count)
 
@@ -2734,11 +2793,11 @@ class Barrier(Handle):
     come from one client.
 
     :meth:`wait` returns once ``parties`` calls wait, and the barrier then starts over for later calls.
-    :meth:`enter` and ``leave`` are for work in rounds: all begin together, and all have finished before any
-    continues.
+    :meth:`enter` and ``leave`` are for work in rounds: all parties begin together, and no party continues
+    until all have finished.
 
     ``parties`` sets the number of parties if this call creates the barrier; the default is 2. Another handle
-    must give the same number or none. :meth:`configure` changes it.
+    must give the same number, or omit it. :meth:`configure` changes the number.
 
     If the session of a client ends while it waits, the others would wait in vain. So the barrier is then
     *broken*: all waiting calls raise BrokenBarrier, and so do later ones until :meth:`reset`. A cancelled
@@ -2761,19 +2820,20 @@ class Barrier(Handle):
     """
 
     def wait(self, *, timeout: Duration | None = None) -> int:
-        """Waits until all parties wait, and returns the arrival number: 0 for the first one, ``parties - 1``
-        for the last. Use it to let one of them do what has to be done once.
+        """Waits until all parties are waiting, and returns this call's arrival number: 0 for the first party,
+        and ``parties - 1`` for the last. Use the number to pick one party for work that must be done only
+        once.
 
         Raises BrokenBarrier, SessionLost if the lease is lost while waiting, and Overloaded if too many calls
-        wait. A cancelled call no longer counts as a party, which may take up to a second.
+        wait. A cancelled call stops counting as a party within a second.
         """
         return self._call(timeout, "wait")
 
     def enter(self, *, timeout: Duration | None = None) -> Round:
         """Waits until all parties have entered, and returns this client's part in the round.
 
-        While a round is in progress, further calls wait for the next round. Raises what :meth:`wait` does,
-        except BrokenBarrier. A cancelled call leaves no party behind, which may take up to a second.
+        While a round is in progress, further calls wait for the next round. Raises the same errors as
+        :meth:`wait`, except BrokenBarrier. If the call is cancelled, its party is removed within a second.
         """
         return self._obtain(timeout, "enter")
 
@@ -2781,7 +2841,8 @@ class Barrier(Handle):
         """Changes the number of parties for all clients. If at least that many calls are waiting, they all
         return. A round that has begun keeps its parties.
 
-        Handles that name this value or an earlier one keep working. Needs feature level 13.
+        Handles that were opened with the new number, or with an earlier number, keep working. Needs feature
+        level 13.
         """
         return self._call(timeout, "configure", parties=parties)
 
@@ -2811,9 +2872,9 @@ class IdGenerator(Handle):
     generator is deleted, a new generator with the same name continues after these numbers.
 
     The handle fetches ``block`` ids at once, by default 1,000, and :meth:`next` returns most of them without
-    waiting for the cluster. So keep the handle. Ids that it has not returned are lost with it, and ids of
-    several clients are not in the order of the calls. ``block=1`` gives ids without gaps, in the order of the
-    calls.
+    waiting for the cluster. So reuse the handle. If you discard it, the ids that it has fetched but not
+    returned are lost. Ids from different clients are not in the order of the calls. ``block=1`` gives ids
+    without gaps, in the order of the calls.
 
     <!-- runnable -->
     ```python
@@ -2833,14 +2894,15 @@ class IdGenerator(Handle):
     def next(self, *, timeout: Duration | None = None) -> int:
         """Returns an id that no other call gets.
 
-        The call that takes the middle of a block fetches the next block, so that calls of other threads need
-        not wait. If the call is cancelled, its id is not used.
+        When half of a block is used up, one call fetches the next block, so that other threads need not wait.
+        If the call is cancelled, its id is not used.
         """
         return self._call(timeout, "next")
 
     def take(self, count: int, *, timeout: Duration | None = None) -> range:
-        """Returns ``count`` consecutive ids, which are higher than those of all calls that ended
-        before, apart from blocks that clients have fetched. Always waits for the cluster.
+        """Returns ``count`` consecutive ids. They are higher than the ids of all calls that ended before.
+        However, a later :meth:`next` may still return a lower id from a block that its client has already
+        fetched. Always waits for the cluster.
         """
         return self._call(timeout, "take", count)
 
@@ -2855,16 +2917,16 @@ class Log(Handle, Generic[V]):
     """An append-only sequence of entries, which all clients can read any number of times.
 
     An entry has an index, from 0, which never changes. :meth:`read` reads the existing entries, and
-    :meth:`tail` also follows new entries. :meth:`consume` does so for a named consumer, whose position the
-    cluster
-    remembers: after a restart of the program, or of the whole cluster, it resumes where it stopped.
+    :meth:`tail` also follows new entries. :meth:`consume` follows the log as a named consumer, whose position
+    the cluster remembers. After a restart of the program, or of the whole cluster, the consumer resumes where
+    it stopped.
 
     A log grows until it is trimmed: :meth:`retain` limits the number, the size or the age of the entries, and
-    :meth:`trim` removes the first ones. Neither waits for slow consumers. A consumer that has missed entries
-    raises :class:`EntriesMissed`, which says how many, and can then continue.
+    :meth:`trim` removes the oldest entries. Neither waits for slow consumers. A consumer that has missed
+    entries raises :class:`EntriesMissed` with the number of missed entries. The consumer can then continue.
 
-    Values are like a map's. Every call waits for the cluster and raises ``QuorateError`` if that fails.
-    ``read`` sets the consistency level of a read; the default is the handle's.
+    A log accepts the same values as a map. Every call waits for the cluster and raises ``QuorateError`` if
+    that fails. ``read`` sets the consistency level of a read; the default is the handle's.
 
     <!-- runnable -->
     ```python
@@ -2892,8 +2954,8 @@ class Log(Handle, Generic[V]):
         return self._call(timeout, "append", value)
 
     def append_many(self, values: Iterable[V], *, timeout: Duration | None = None) -> list[int]:
-        """Appends the entries in their order and returns their indexes. A command appends up to 200 entries
-        and 1 MiB, either all of them, consecutively, or none.
+        """Appends the entries in order and returns their indexes. The entries are sent in commands of up to
+        200 entries and 1 MiB. Each command is atomic, and its entries get consecutive indexes.
         """
         return self._call(timeout, "append_many", self._copy_iterable(values))
 
@@ -2906,21 +2968,22 @@ class Log(Handle, Generic[V]):
     def read(
         self, from_: int = 0, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[LogEntry[V]]:
-        """Iterates over the entries from the index ``from_`` to the end, with ``for``. Begins with the
-        first entry that is left if ``from_`` is removed. Raises EntriesMissed if entries are removed
-        meanwhile, and Deleted if the log is deleted and written again.
+        """Iterates over the entries from the index ``from_`` to the end, with ``for``. If the entry at
+        ``from_`` was removed, iteration begins with the oldest remaining entry. Raises EntriesMissed if
+        unread entries are removed during the iteration, and Deleted if the log is deleted and written
+        again.
         """
         return self._iterate(timeout, "read", from_, read=read)
 
     def tail(self, from_: int | None = None, *, timeout: Duration | None = None) -> Items[LogEntry[V]]:
         """Iterates over the entries like :meth:`read`, and then waits for new entries as they are appended.
-        Raises EntriesMissed if it reads too slowly, Compacted if the cluster is restored from a backup,
-        and Deleted if the log is deleted, at the latest when it is written again. In Python, iterating
-        after Deleted reads the new log from its start.
+        Raises EntriesMissed if entries are removed before they are read, and Compacted if the cluster is
+        restored from a backup. Raises Deleted if the log is deleted; that error may come only when the
+        log is written again. In Python, iterating after Deleted reads the new log from its start.
 
         If ``from_`` is None, it yields only entries that are appended after the loop has begun, which may be
-        later than this call. To miss none from a certain moment on, pass ``(log.info()).next`` of that
-        moment.
+        later than this call. To get every entry from a certain moment on, read ``(log.info()).next`` at
+        that moment, and pass it as ``from_``.
         """
         return self._iterate(timeout, "tail", from_)
 
@@ -2930,13 +2993,13 @@ class Log(Handle, Generic[V]):
         """Follows the log like :meth:`tail`, starting at a consumer's saved position. A new consumer starts
         at ``from_``.
 
-        Asking for the next entry means that the last one is done. The position is saved whenever the consumer
-        has read everything, and after 100 entries. So a consumer that stops gets up to 100 entries again;
-        :meth:`save` saves an exact position. Use one consumer of a name at a time, for example under a lock:
-        two of them both get every entry.
+        Asking for the next entry marks the previous entry as done. The position is saved whenever the
+        consumer has read everything, and after every 100 entries. So a restarted consumer may get up to 100
+        entries again; :meth:`save` saves an exact position. Run only one consumer with a given name at a
+        time, for example under a lock. Two consumers with the same name both get every entry.
 
-        In Python, threads or threads may share the iterator, and the saved position stays before each entry
-        until the thread or thread that got it asks for the next.
+        In Python, threads or threads may share the iterator. The saved position does not move past an entry
+        until the thread or thread that received the entry asks for another.
 
         Raises EntriesMissed once if entries were removed unread. Iterate again to continue after them. If the
         cluster is restored from a backup, the consumer resumes at the position that was saved there.
@@ -2944,9 +3007,9 @@ class Log(Handle, Generic[V]):
         return self._iterate(timeout, "consume", consumer, from_)
 
     def save(self, consumer: str, next: int, *, back: bool = False, timeout: Duration | None = None) -> None:
-        """Saves the index of the next entry that a consumer wants. An index below the saved one is ignored,
-        unless ``back`` is true: then the consumer gets entries again. Stop the consumer first, or it
-        overwrites this position.
+        """Saves a consumer's position: the index of the next entry that it wants. An index below the saved
+        position is ignored, unless ``back`` is true. With ``back``, the consumer gets entries again. Stop
+        the consumer first, or it overwrites this position.
         """
         return self._call(timeout, "save", consumer, next, back=back)
 
@@ -2978,9 +3041,10 @@ class Log(Handle, Generic[V]):
         self, *, entries: int | None = None, size: int | None = None, age: Duration | None = None,
         timeout: Duration | None = None
     ) -> None:
-        """Sets the log's retention limits: a number of entries, the size of their values in bytes, and their
-        age in seconds. None means no limit. The first entries are removed when one of these is exceeded.
-        Size and age may be exceeded by 3 % for a while, and the size limit never removes the last entry.
+        """Sets the log's retention limits: the number of entries, the total size of their values in bytes,
+        and their age in seconds. None means no limit. The oldest entries are removed when any limit is
+        exceeded. Size and age may be exceeded by 3 % for a while, and the size limit never removes the
+        newest entry.
         """
         return self._call(timeout, "retain", entries=entries, size=size, age=age)
 
@@ -2996,9 +3060,9 @@ class Log(Handle, Generic[V]):
         self, *, position: Position | None = None, initial: bool = False, progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES, timeout: Duration | None = None
     ) -> Watch[V]:
-        """Watches the changes from now on: ``with log.watch() as events``. An entry that is appended is
-        ``put``, with its index as key. ``trimmed`` means that the entries before the event's key are
-        removed. The options are those of :meth:`Map.watch`.
+        """Watches the changes from now on: ``with log.watch() as events``. Each appended entry is a ``put``
+        event, whose key is the entry's index. A ``trimmed`` event means that the entries before the
+        event's key are removed. The options are those of :meth:`Map.watch`.
         """
         return self._iterate(
             timeout, "watch", position=position, initial=initial, progress=progress,
@@ -3009,10 +3073,10 @@ class Log(Handle, Generic[V]):
 class Machine(Handle):
     """A replicated state machine of your own class; see :class:`StateMachine`.
 
-    ``kind`` is the class, or its name, which stands for its version 1; ``"Seats:2"`` selects version 2. The
+    ``kind`` is the class or its name. A plain name means version 1; ``"Seats:2"`` selects version 2. The
     nodes must have loaded the class: ``quorate serve --machine MODULE``. The first call creates the machine.
-    With a class of a higher version than the machine's, the first command upgrades it, once all nodes know
-    that version. Without ``kind`` you use the machine as it is.
+    If ``kind`` has a higher version than the machine, the first command upgrades the machine, provided that
+    all nodes have loaded that version. Without ``kind``, calls use the machine's current class and version.
 
     In Python, the handle's ``auto_upgrade=True`` applies to every :meth:`ask`.
 
@@ -3035,14 +3099,15 @@ class Machine(Handle):
         timeout: Duration | None = None
     ) -> Any:
         """Returns the result of the query with this name, or None if the machine does not exist. Raises
-        UpgradeNeeded if the machine runs an older version than ``kind``, and that class says ``version=``.
-        With ``auto_upgrade``, it upgrades the machine instead, which needs the right to write.
+        UpgradeNeeded if the machine runs an older version than ``kind``, and ``kind`` is declared with
+        ``version=``. With ``auto_upgrade``, the call upgrades the machine instead of raising, which needs
+        the right to write.
         """
         return self._call(timeout, "ask", query, *arguments, read=read, auto_upgrade=auto_upgrade)
 
     def upgrade(self, *, timeout: Duration | None = None) -> int:
-        """Converts the machine to the version of ``kind``, as its next command would. Returns the version
-        that it runs now, which may be a later one. Needs feature level 15.
+        """Converts the machine to the version of ``kind``, as the handle's next command would. Returns the
+        version that the machine runs now, which may be later than ``kind``. Needs feature level 15.
         """
         return self._call(timeout, "upgrade")
 
@@ -3059,9 +3124,9 @@ class Machine(Handle):
         return self._iterate(timeout, "failed", read=read)
 
     def retry(self, id: int, *, timeout: Duration | None = None) -> bool:
-        """Runs a failed timer or hook again, after an upgrade to the version of ``kind``. Returns False if
-        no failed call has this id. If the call fails again, it stays in the list of failed calls, and this
-        method raises its error.
+        """Upgrades the machine to the version of ``kind`` if necessary, and then runs a failed timer or hook
+        again. Returns False if no failed call has this id. If the call fails again, it stays in the list
+        of failed calls, and this method raises its error.
         """
         return self._call(timeout, "retry", id)
 
@@ -3085,16 +3150,16 @@ class Machine(Handle):
 class Tree(Handle, Generic[V]):
     """Nodes by path, such as ``/config/db``, each with a value and any number of children.
 
-    A path has up to 100 names and 1 KiB in UTF-8, with a slash before each name. Names are any text without
-    slashes and zero bytes, but not ``.`` and ``..``. The top, ``/``, always exists and has no value. Values
-    are those of a map.
+    A path has up to 100 names and 1 KiB in UTF-8, with a slash before each name. A name is any text without
+    slashes or zero bytes, except ``.`` and ``..``. The root, ``/``, always exists and has no value. A tree
+    accepts the same values as a map.
 
-    A node made with ``session=True`` lives as long as this client's session, like such an entry of a map, and
-    has no children. With ``sequential=True`` the cluster adds a new number to the name. Programs written for
-    ZooKeeper build locks and elections from these two options; Quorate has dedicated types for both.
+    A node made with ``session=True`` lives as long as this client's session, and cannot have children. With
+    ``sequential=True`` the cluster adds a new number to the name. Programs written for ZooKeeper build locks
+    and elections from these two options; Quorate has dedicated types for both.
 
-    The whole tree is in one Raft group, so calls take effect one after the other. They cost the same at any
-    depth.
+    The whole tree is in one Raft group, so calls take effect one after the other. The cost of a call does not
+    depend on the node's depth.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
     write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
@@ -3125,10 +3190,10 @@ class Tree(Handle, Generic[V]):
     ) -> str | None:
         """Creates a node and returns its path, or None if it exists.
 
-        - ``recursive`` also creates the nodes above it that are missing, with the value None. Otherwise
-          NoParent is raised if the node above does not exist.
-        - ``session``: the node ends with this client's session. The call raises SessionLost if the lease is
-          lost meanwhile. If it is cancelled, the node is removed again.
+        - ``recursive`` also creates missing ancestors, with the value None. Otherwise NoParent is raised if
+          the parent does not exist.
+        - ``session``: the node is removed when this client's session ends. The call raises SessionLost if the
+          lease is lost meanwhile. If the call is cancelled, the node is removed again.
         - ``sequential`` adds a number of 16 digits to the path, so that the node is always new. Numbers only
           grow in a tree, and are never used again; some may be skipped.
         """
@@ -3137,11 +3202,12 @@ class Tree(Handle, Generic[V]):
         )
 
     def put(self, path: str, value: V, *, recursive: bool = False, timeout: Duration | None = None) -> int:
-        """Sets the value of a node, or creates the node with it, and returns the value's revision.
-        ``recursive`` is as for :meth:`create`. A node that exists keeps its session.
+        """Sets the value of a node, and returns the value's revision. Creates the node if it does not exist.
+        ``recursive`` is as for :meth:`create`. An existing node that is bound to a session stays bound to
+        it.
 
-        The change is atomic. A new node takes a second request: the first one finds that there is
-        nothing to set. If other clients remove and create the node in between, the call starts over.
+        The change is atomic. Creating a node takes two requests: the call first tries to set the node, and
+        then creates it. If another client creates the node in between, the call starts over.
         """
         return self._call(timeout, "put", path, value, recursive=recursive)
 
@@ -3181,8 +3247,9 @@ class Tree(Handle, Generic[V]):
     def set(
         self, path: str, value: V, *, revision: int | None = None, timeout: Duration | None = None
     ) -> int | None:
-        """Sets the value of an existing node and returns its new revision. With ``revision``, only if the
-        value still has it. Returns None if nothing was changed. The node's session stays.
+        """Sets the value of an existing node and returns its new revision. If ``revision`` is given, the
+        value is set only if it still has that revision. Returns None if nothing was changed. A node that
+        is bound to a session stays bound to it.
         """
         return self._call(timeout, "set", path, value, revision=revision)
 
@@ -3190,20 +3257,21 @@ class Tree(Handle, Generic[V]):
         self, path: str, *, recursive: bool = False, revision: int | None = None,
         timeout: Duration | None = None
     ) -> bool:
-        """Removes a node, with ``revision`` only if its value still has it. Returns whether it did.
+        """Removes a node, and returns whether it did. If ``revision`` is given, the node is removed only if
+        its value still has that revision.
 
-        ``recursive`` also removes all nodes below. Otherwise HasChildren is raised if there are any. Up to
-        150 nodes disappear atomically; a larger subtree is removed in batches, children first, so that no
-        node is ever without its parent. If the call fails or is cancelled then, some may have been
-        removed.
+        ``recursive`` also removes all descendants. Without it, HasChildren is raised if the node has
+        children. Up to 150 nodes disappear atomically; a larger subtree is removed in batches, children
+        first, so that no node is ever without its parent. If the removal of a large subtree fails or is
+        cancelled, some nodes may have been removed.
         """
         return self._call(timeout, "remove", path, recursive=recursive, revision=revision)
 
     def children(
         self, path: str = "/", *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[str]:
-        """Iterates over the names of the nodes right below ``path``, in order, with ``for``. Each page
-        of up to 1,000 is read atomically. There are none if the node does not exist.
+        """Iterates over the names of the direct children of ``path``, in order, with ``for``. Each page
+        of up to 1,000 names is read atomically. Yields nothing if the node does not exist.
         """
         return self._iterate(timeout, "children", path, read=read)
 
@@ -3228,8 +3296,8 @@ class Tree(Handle, Generic[V]):
         previous: bool = False, progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
         timeout: Duration | None = None
     ) -> Watch[V]:
-        """Watches a node and all nodes below it; see :class:`Watch`. The path is
-        the event's key. Each node that a call removes has an event of its own, unless the tree is cleared.
+        """Watches a node and all nodes below it; see :class:`Watch`. An event's key is the path of
+        the changed node. Each removed node has an event of its own, except when the whole tree is cleared.
 
         ``initial`` first lists the existing nodes as ``listed`` events. The other options are those of a
         map's :meth:`~quorate.primitives.handles.watching.KeyedHandle.watch`.
@@ -3241,17 +3309,17 @@ class Tree(Handle, Generic[V]):
 
 
 class Kv(Handle, Generic[V]):
-    """Entries by key, for programs that know etcd: transactions that compare and then write, reads at earlier
-    revisions, and leases.
+    """A key-value store for programs that know etcd. It offers transactions that compare and then write,
+    reads at earlier revisions, and leases.
 
     Keys and values are those of a map, and keys have the order of a sorted map. The whole key space is in one
     Raft group, so all calls take effect one after the other. Each change has a *revision*, a number that only
     grows. Revisions are not consecutive. The changes of a transaction have the same revision.
 
     Every earlier revision can be read until the history is compacted: with :meth:`compact`, or automatically
-    with :meth:`keep_history`. Without either, the history grows with every change. Reading an earlier
-    revision than the oldest one raises ``Compacted``, which names the oldest revision. So does reading a
-    revision from before the key space was created, such as one of a deleted key space of the same name.
+    with :meth:`keep_history`. Without either, the history grows with every change. Reading a compacted
+    revision raises ``Compacted``, which names the oldest readable revision. The same error is raised for a
+    revision from before the key space was created, for example from a deleted key space of the same name.
 
     Use a map where no transactions or earlier revisions are needed: it spreads its load over many groups.
 
@@ -3300,8 +3368,8 @@ class Kv(Handle, Generic[V]):
         self, key: Key, default: Any = None, *, revision: int | None = None, read: ReadLevel | None = None,
         timeout: Duration | None = None
     ) -> Any:
-        """Returns the value of ``key``, or ``default`` if there is no entry. With ``revision``, as it was at
-        that revision. Raises Unreadable if the stored bytes are not a valid value.
+        """Returns the value of ``key``, or ``default`` if there is no entry. With ``revision``, returns the
+        value as it was at that revision. Raises Unreadable if the stored bytes are not a valid value.
         """
         return self._call(timeout, "get", key, default, revision=revision, read=read)
 
@@ -3309,8 +3377,8 @@ class Kv(Handle, Generic[V]):
         self, key: Key, *, revision: int | None = None, read: ReadLevel | None = None,
         timeout: Duration | None = None
     ) -> KvEntry[V] | None:
-        """Returns the entry of ``key`` with its revisions and its lease, or None. With ``revision``, as it
-        was at that revision.
+        """Returns the entry of ``key`` with its revisions and its lease, or None. With ``revision``, returns
+        the entry as it was at that revision.
         """
         return self._call(timeout, "entry", key, revision=revision, read=read)
 
@@ -3353,13 +3421,14 @@ class Kv(Handle, Generic[V]):
         self, checks: Iterable[Check], then: Iterable[AnyStep], otherwise: Iterable[AnyStep] = (), *,
         timeout: Duration | None = None
     ) -> TransactionResult:
-        """Runs the steps of ``then`` if all ``checks`` hold, and those of ``otherwise`` if not, atomically.
-        Without checks it runs ``then``.
+        """Atomically runs the steps of ``then`` if all ``checks`` hold, and the steps of ``otherwise`` if
+        they do not. Without checks it runs ``then``.
 
         Steps are :class:`Put`, :class:`Remove` and :class:`Get`, and each sees what the earlier ones did. A
-        transaction has up to 128 checks and steps, 1 MiB of values and 8 ranges, from which it reads up to
-        1,000 entries. It raises TooLarge beyond that, CommandRefused if a lease has ended, and Overloaded for
-        a moment if thousands of entries of a range were removed just now. Then nothing has changed.
+        transaction may have up to 128 checks and steps, 1 MiB of values and 8 ranges. It may read up to 1,000
+        entries from its ranges. Raises TooLarge beyond these limits, and CommandRefused if a lease has ended.
+        Raises Overloaded for a short time after thousands of entries of a range were removed. After any of
+        these errors, nothing has changed.
 
             kv.transact([Check("mode", revision=seen)], [Put("mode", "blue"), Put("by", "ann")])
         """
@@ -3377,8 +3446,9 @@ class Kv(Handle, Generic[V]):
         None is open. ``limit`` is the maximum number of entries to return. ``reverse`` begins with the
         last entry.
 
-        All entries are shown as they were at one revision: ``revision``, or that of the first answer. They
-        are read in pages, so Compacted is raised if that revision is compacted meanwhile.
+        All entries are shown as they were at one revision: ``revision`` if given, and otherwise the revision
+        of the first page. They are read in pages, so Compacted is raised if that revision is compacted
+        meanwhile.
         """
         return self._iterate(
             timeout, "range", start, end, revision=revision, limit=limit, reverse=reverse, read=read
@@ -3400,8 +3470,9 @@ class Kv(Handle, Generic[V]):
         revision: int | None = None, limit: int | None = None, reverse: bool = False,
         read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[Page[tuple[Key, KvEntry[V]]]]:
-        """Iterates over the pages of a range, or of a prefix: up to 1,000 keys and entries each, and 256 KiB.
-        All pages show the same revision, ``page.position.revision(0)``. An empty range has one page.
+        """Iterates over the pages of a range, or of a prefix. Each page has up to 1,000 pairs of key and
+        entry, and up to 256 KiB. All pages show the same revision, ``page.position.revision(0)``. An empty
+        range has one page.
         """
         return self._iterate(
             timeout, "pages", start, end, prefix=prefix, revision=revision, limit=limit, reverse=reverse,
@@ -3424,8 +3495,8 @@ class Kv(Handle, Generic[V]):
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
         revision: int | None = None, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> int:
-        """Returns the number of all entries, or of those in a range or with a prefix, now or at
-        ``revision``.
+        """Counts the entries: all of them, those in a range, or those with a prefix. With ``revision``,
+        counts them as they were at that revision.
         """
         return self._call(timeout, "size", start, end, prefix=prefix, revision=revision, read=read)
 
@@ -3437,7 +3508,8 @@ class Kv(Handle, Generic[V]):
         many there are. Returns whether there were any. Raises ValueError without an argument: see
         :meth:`clear`.
 
-        Watches report up to eight entries one by one, and more of them as one ``range_removed`` event.
+        If at most eight entries are removed, watches get one event for each. Otherwise they get a single
+        ``range_removed`` event.
         """
         return self._call(timeout, "remove_range", start, end, prefix=prefix)
 
@@ -3446,20 +3518,23 @@ class Kv(Handle, Generic[V]):
         return self._call(timeout, "clear")
 
     def grant(self, ttl: Duration | None = None, *, timeout: Duration | None = None) -> KvLease:
-        """Returns a new lease, for entries that are removed when it ends. Without ``ttl`` it lasts as long as
-        this client's session; otherwise it ends ``ttl`` seconds after the last :meth:`KvLease.renew`.
+        """Returns a new lease. Entries that are put with the lease are removed when it ends. Without ``ttl``,
+        the lease lasts as long as this client's session; otherwise it ends ``ttl`` seconds after the last
+        :meth:`KvLease.renew`.
 
             with kv.grant() as lease:
                 kv.put("servers/a", "10.0.0.1:80", lease=lease)
                 ...
 
-        A cancelled call leaves no lease of the session behind. Raises SessionLost if the session is lost
-        meanwhile.
+        If a call without ``ttl`` is cancelled, its lease is removed. Raises SessionLost if the session is
+        lost meanwhile.
         """
         return self._obtain(timeout, "grant", ttl)
 
     def lease(self, number: int) -> KvLease:
-        """Returns the lease with that number, which any client may have been granted. Does no I/O."""
+        """Returns a handle for the existing lease with that number. The lease may have been granted to any
+        client. Does no I/O.
+        """
         return self._open("lease", number)
 
     def leases(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Items[int]:
@@ -3468,8 +3543,8 @@ class Kv(Handle, Generic[V]):
 
     def compact(self, revision: int, *, timeout: Duration | None = None) -> None:
         """Discards the history before ``revision``. Earlier revisions can no longer be read, and no watch
-        can begin there. Does nothing if that history is already discarded. Raises CommandRefused for a
-        later revision than the current one.
+        can begin there. Does nothing if that history is already discarded. Raises CommandRefused if
+        ``revision`` is in the future.
         """
         return self._call(timeout, "compact", revision)
 
@@ -3490,14 +3565,15 @@ class Kv(Handle, Generic[V]):
     ) -> Watch[V]:
         """Watches the changes from now on; see :class:`Watch`.
 
-        ``revision`` continues after that revision, such as the one at which you have read; 0 begins with the
-        first change. Raises Compacted if the history begins later or the key space no longer exists, and
-        BadPosition if it was deleted and created again since. The other options are those of a map's
-        :meth:`~quorate.primitives.handles.watching.KeyedHandle.watch`.
+        With ``revision``, the watch begins after that revision, for example after the revision of your last
+        read. 0 begins with the first change. Raises Compacted if the history begins later or the key space no
+        longer exists, and BadPosition if it was deleted and created again since. The other options are those
+        of a map's :meth:`~quorate.primitives.handles.watching.KeyedHandle.watch`.
 
         Besides a map's events there is ``range_removed``: many entries were removed at once. Its value is a
-        :class:`KeyRange`, which says of each key whether it was among them: ``if key in event.value``. A
-        watch of a key or a prefix gets this event only if the range has such keys.
+        :class:`KeyRange`, with which you can test whether a key is in the removed range: ``if key in
+        event.value``. A watch of a key or a prefix gets this event only if the range overlaps the watched
+        keys.
         """
         return self._iterate(
             timeout, "watch", key, prefix=prefix, revision=revision, position=position, initial=initial,
@@ -3506,16 +3582,16 @@ class Kv(Handle, Generic[V]):
 
 
 class Etcd(Handle):
-    """The entries that etcd's clients see, for Python programs: the same keys and values, as bytes, and the
-    same revisions.
+    """A key space that Python programs share with etcd's clients. Both see the same keys and values, as
+    bytes, and the same revisions.
 
-    Nodes that serve etcd's API use each namespace's key space with the name ``etcd``, which is also this
-    handle's default name. Its revisions are etcd's: the first change has revision 2, and each call that
-    changes something adds 1. Keys and values that are given as text are encoded as UTF-8.
+    In each namespace, the etcd API serves the key space named ``etcd``. That is also this handle's default
+    name. Revisions are numbered as in etcd: the first change has revision 2, and each call that changes
+    something adds 1. Keys and values that are given as text are encoded as UTF-8.
 
-    Every earlier revision can be read until :meth:`compact`. Reading an older one raises ``Compacted``. After
-    a restore from a backup, and if the key space is deleted and created again, the revisions skip far
-    ahead.
+    Every earlier revision can be read until :meth:`compact`. Reading a compacted revision raises
+    ``Compacted``. The revisions skip far ahead after a restore from a backup, and after the key space is
+    deleted and created again.
 
     Programs that need no compatibility with etcd are better served by :class:`Kv`. Every call waits
     for the cluster and raises ``QuorateError`` if that fails. While the session lives, a write takes effect
@@ -3544,8 +3620,8 @@ class Etcd(Handle):
         self, key: str | bytes, default: bytes | None = None, *, revision: int | None = None,
         read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> bytes | None:
-        """Returns the value of ``key``, or ``default`` if there is no entry. With ``revision``, as it was at
-        that revision.
+        """Returns the value of ``key``, or ``default`` if there is no entry. With ``revision``, returns the
+        value as it was at that revision.
         """
         return self._call(timeout, "get", key, default, revision=revision, read=read)
 
@@ -3553,8 +3629,8 @@ class Etcd(Handle):
         self, key: str | bytes, *, revision: int | None = None, read: ReadLevel | None = None,
         timeout: Duration | None = None
     ) -> EtcdEntry | None:
-        """Returns the entry of ``key`` with its revisions and its lease, or None. With ``revision``, as it
-        was at that revision.
+        """Returns the entry of ``key`` with its revisions and its lease, or None. With ``revision``, returns
+        the entry as it was at that revision.
         """
         return self._call(timeout, "entry", key, revision=revision, read=read)
 
@@ -3562,7 +3638,7 @@ class Etcd(Handle):
         self, key: str | bytes, value: str | bytes, *, lease: int = 0, timeout: Duration | None = None
     ) -> int:
         """Sets the entry and returns its revision. With the id of a ``lease``, the entry is removed when that
-        lease ends. Raises CommandRefused if it has already ended.
+        lease ends. Raises CommandRefused if the lease has already ended.
         """
         return self._call(timeout, "put", key, value, lease=lease)
 
@@ -3576,8 +3652,8 @@ class Etcd(Handle):
         self, key: str | bytes, value: str | bytes, *, revision: int, lease: int = 0,
         timeout: Duration | None = None
     ) -> bool:
-        """Sets the entry if it was last changed at ``revision`` or, with 0, if there is no entry. Returns
-        whether it did.
+        """Sets the entry only if it was last changed at ``revision``. With ``revision=0``, sets it only if it
+        does not exist. Returns whether the entry was set.
         """
         return self._call(timeout, "replace", key, value, revision=revision, lease=lease)
 
@@ -3593,12 +3669,13 @@ class Etcd(Handle):
         self, checks: Iterable[EtcdCheck], then: Iterable[Any], otherwise: Iterable[Any] = (), *,
         timeout: Duration | None = None
     ) -> EtcdResult:
-        """Runs the steps of ``then`` if all ``checks`` hold, and those of ``otherwise`` if not, atomically.
+        """Atomically runs the steps of ``then`` if all ``checks`` hold, and the steps of ``otherwise`` if
+        they do not.
 
         Steps are :class:`EtcdPut`, :class:`EtcdDelete`, :class:`EtcdRange` and :class:`EtcdTransaction`. The
         rules are etcd's: up to 128 checks and 128 steps in each branch, and no key twice among puts and
-        deletes. Each result shows the state at its own step, however large it is. Raises CommandRefused with
-        etcd's own text, and TooLarge for a request of more than 1.5 MiB.
+        deletes. Each result shows the state at its own step, even if the result is very large. Raises
+        CommandRefused with etcd's own text, and TooLarge for a request of more than 1.5 MiB.
         """
         return self._call(
             timeout, "transact", self._copy_iterable(checks), self._copy_iterable(then),
@@ -3614,8 +3691,9 @@ class Etcd(Handle):
         ``prefix``, in order, with ``for``. A bound of None is open. ``limit`` is the maximum number of
         entries to return. ``reverse`` begins with the last entry.
 
-        All entries are shown as they were at one revision: ``revision``, or that of the first answer. They
-        are read in pages, so Compacted is raised five seconds after that revision was compacted.
+        All entries are shown as they were at one revision: ``revision`` if given, and otherwise the revision
+        of the first page. The entries are read in pages. If that revision is compacted meanwhile, the
+        iteration can continue for five seconds, and then raises Compacted.
         """
         return self._iterate(
             timeout, "range", start, end, prefix=prefix, revision=revision, limit=limit, reverse=reverse,
@@ -3627,8 +3705,8 @@ class Etcd(Handle):
         prefix: str | bytes | None = None, revision: int | None = None, read: ReadLevel | None = None,
         timeout: Duration | None = None
     ) -> int:
-        """Returns the number of all entries, or of those in a range or with a prefix, now or at
-        ``revision``.
+        """Counts the entries: all of them, those in a range, or those with a prefix. With ``revision``,
+        counts them as they were at that revision.
         """
         return self._call(timeout, "size", start, end, prefix=prefix, revision=revision, read=read)
 
@@ -3650,7 +3728,7 @@ class Etcd(Handle):
 
     def renew(self, lease: int, *, timeout: Duration | None = None) -> bool:
         """Restarts the lease's time to live. Returns False if the lease has ended. An outage of the cluster,
-        such as a leader change, also restarts the time to live, but grants at most five minutes.
+        such as a leader change, also restarts the time to live, but then for at most five minutes.
         """
         return self._call(timeout, "renew", lease)
 
@@ -3673,13 +3751,13 @@ class Etcd(Handle):
     def lease_keys(
         self, lease: int, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> list[bytes]:
-        """Returns the keys of the entries that end with the lease, in order."""
+        """Returns the keys of the entries that are attached to the lease, in order."""
         return self._call(timeout, "lease_keys", lease, read=read)
 
     def compact(self, revision: int, *, timeout: Duration | None = None) -> None:
         """Discards the history before ``revision``. Earlier revisions can no longer be read, and no watch
-        can begin there. Raises CommandRefused for a later revision than the current one, and Compacted if
-        an earlier call named this revision or a later one.
+        can begin there. Raises CommandRefused if ``revision`` is in the future. Raises Compacted if the
+        history is already compacted to this revision or beyond.
         """
         return self._call(timeout, "compact", revision)
 
@@ -3694,12 +3772,13 @@ class Etcd(Handle):
     ) -> Watch:
         """Watches the changes from now on; see :class:`Watch`.
 
-        ``revision`` continues after that revision, such as the one at which you have read; 0 begins with the
-        first change. Raises Compacted if the history begins later. ``key`` or ``prefix`` limit the events,
-        and ``previous`` adds the entries as they were before. ``position`` continues another watch.
+        With ``revision``, the watch begins after that revision, for example after the revision of your last
+        read. 0 begins with the first change. Raises Compacted if the history begins later. ``key`` or
+        ``prefix`` limit the events, and ``previous`` adds the entries as they were before. ``position``
+        continues another watch.
 
-        Events are ``put`` and ``removed``. The value is an :class:`EtcdEntry`, or None for a removal,
-        including one at the end of a lease.
+        Events are ``put`` and ``removed``. The value is an :class:`EtcdEntry`, or None for a removal. The end
+        of a lease also counts as a removal.
         """
         return self._iterate(
             timeout, "watch", key, prefix=prefix, revision=revision, previous=previous, progress=progress,
@@ -3711,12 +3790,12 @@ class Session(Remote):
     """The client's session with the cluster.
 
     The session has a lease with each Raft group that it uses. Each move of a slot restarts the session
-    timeout for what the client holds there. If the client closes during a move, its locks may stay held until
-    that timeout expires.
+    timeout for everything that the client holds in that slot. If the client closes during a move, its locks
+    may stay held until that timeout expires.
 
-    Rarely, rebalancing costs a lease: a slot moves to another group and back, and the client does not use
-    it meanwhile. With its next call there, the client may have to register with the group again, and then
-    loses what it holds in that group.
+    In rare cases, rebalancing makes the client lose a lease. This can happen if a slot moves to another group
+    and back, and the client does not use the slot meanwhile. At its next call in that slot, the client may
+    have to register with the group again. It then loses everything that it holds in that group.
     """
 
     @property
@@ -3732,7 +3811,7 @@ class Session(Remote):
         - ``suspended``: no node is connected, or the cluster does not confirm a lease.
         - ``lost``: a lease was lost and is not replaced yet.
 
-        A lock or another thing that is held has its own ``state``, which depends on its lease alone.
+        Each grant, such as a held lock, has its own ``state``, which depends only on that grant's lease.
         """
         return self._resolve().state
 
@@ -3748,32 +3827,32 @@ class Session(Remote):
 
 
 class Together(Openers):
-    """Opens co-located primitives, so that :meth:`transact` can change them at once; see
-    :meth:`Client.together`.
+    """Opens co-located primitives, which :meth:`transact` can change atomically; see :meth:`Client.together`.
 
-    Each key has names of its own: ``client.together("shop 17").map("stock")`` is neither the map of another
+    Names are scoped to the key: ``client.together("shop 17").map("stock")`` is neither the map of another
     shop nor ``client.map("stock")``. These primitives have no partitions.
     """
 
     @property
     def key(self) -> str:
-        """The key that the primitives share, in NFC."""
+        """The key that the primitives share, in Unicode normalization form NFC."""
         return self._resolve().key
 
     def open(self, type_name: str, name: str, *, namespace: str | None = None, **options: Any) -> Handle:
-        """Returns a handle of any type, given by name. Raises ValueError for an unknown type."""
+        """Returns a handle of the type named ``type_name``. Raises ValueError for an unknown type."""
         return self._open("open", type_name, name, namespace=namespace, **options)
 
 
 class HeldLocks(Held):
-    """Several locks that this client holds until it releases them together, or loses the lease of one.
+    """Several locks that this client holds together. The client holds them until it releases them all, or
+    loses the lease of any of them.
 
     ``with held:`` runs a block and then releases them; see :class:`Locks`. It can be entered once. If
     one lock is lost, ``release()`` releases the others and returns False.
 
     Each lock has its own fencing token: send ``held.tokens[name]`` to the resource that the lock ``name``
-    protects. ``token`` is only the highest of them. The next holder of one of the locks may get a lower one,
-    which a resource that has seen ``token`` would reject.
+    protects. ``token`` is only the highest of them. Do not send ``token`` to a resource: the next holder of
+    that resource's lock may get a lower token, and the resource would reject it.
     """
 
     @property
@@ -3789,11 +3868,11 @@ class Locks(Acquirer[HeldLocks]):
     loses the lease of one, ``grant.lost`` is true then, and leaving the block raises SessionLost, unless
     the block raised another error. Leaving the block releases all.
 
-    Every client acquires them in the order of their names, whatever the order in the call, so callers never
-    wait for each other in a circle. While a call waits for one lock, it holds those before it. Programs that
-    hold one of them and then acquire another by itself must keep to that order, too.
+    Every client acquires the locks in the order of their names, whatever the order in the call, so callers
+    never wait for each other in a circle. While a call waits for one lock, it holds the locks whose names
+    sort earlier. A program that acquires several of these locks in separate calls must use the same order.
 
-    They are the same locks as those of ``client.lock``.
+    A name refers to the same lock here as in ``client.lock``.
 
     <!-- runnable -->
     ```python
@@ -3824,18 +3903,18 @@ class KeyLock(Acquirer[KeyGrant]):
         return self._call(timeout, "holder", read=read)
 
     def waiting(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int:
-        """Returns how many calls wait for the lock. Calls of a client that is gone count until its session
-        ends.
+        """Returns the number of calls that are waiting for the lock. The calls of a disconnected client are
+        counted until its session ends.
         """
         return self._call(timeout, "waiting", read=read)
 
 
 class Term(Fence):
-    """The leadership of this client, until it resigns, loses its lease or is deposed.
+    """This client's term as the leader. It lasts until the client resigns, loses its lease or is deposed.
 
-    ``with term:`` runs a block and then resigns. ``term.lost`` becomes true if the lease is lost, and
-    leaving the block raises SessionLost, or if another client deposes this one, which raises Deposed. A
-    term can be entered once.
+    ``with term:`` runs a block and then resigns. If the lease is lost, the block is cancelled and
+    SessionLost is raised. If another client deposes this leader, the block is cancelled and Deposed is
+    raised. A term can be entered once.
     """
 
     @property
@@ -3856,29 +3935,32 @@ class Term(Fence):
 
 
 class Task(Held, Generic[V]):
-    """A task that this worker has until it finishes it or loses its lease.
+    """A task that is assigned to this worker. The worker keeps it until it finishes the task or loses its
+    lease.
 
     ``with task:`` runs a block and then completes the task. If the block raises an error, the task fails
     and is tried again later. If the block is cancelled, the task returns to the queue, and the attempt
     does not count. If the lease is lost, ``task.lost`` is true then, and leaving the block raises
-    SessionLost. If only the timeout expires, the block continues, and :attr:`lost` is true after it:
-    another worker may have the task. To choose another retry delay, or to give the task up, call
-    :meth:`fail` in the block.
+    SessionLost. If only the timeout expires, the block continues, and :attr:`lost` is true after the
+    block. Another worker may then have the task. To choose another retry delay, or to give the task up,
+    call :meth:`fail` in the block.
 
-    Under asyncio, a block that awaits a cancelled helper has failed, unless the worker is cancelled too. Its
-    ``CancelledError`` is then also an ``Exception``, so the worker's usual handler catches it.
+    Under asyncio, the block gets a ``CancelledError`` if it awaits a helper task that was cancelled. That
+    counts as a failure, unless the worker itself is being cancelled. The ``CancelledError`` is then also an
+    ``Exception``, so the worker's usual handler catches it.
 
-    Put a timeout inside the block, where it raises an error. Around the block it is a cancellation, so a task
-    that always hangs would return to the head of the queue for ever.
+    Put a timeout inside the block, where it raises an error. A timeout around the block only cancels the
+    block, so a task that always hangs would return to the head of the queue for ever.
 
-    Without a block, finish the task by :meth:`complete`, :meth:`fail` or :meth:`release`, which returns it to
-    its place as if it had not been taken. They return False if the worker does not have the task any more:
-    its lease was lost or its timeout has expired, and another worker may have the task now.
-    ``remaining()`` counts both the lease and the timeout.
+    Without a block, finish the task by :meth:`complete`, :meth:`fail` or :meth:`release`. The last of these
+    returns the task to its place in the queue, as if it had not been taken. All three return False if the
+    worker does not have the task any more: its lease was lost or its timeout has expired, and another worker
+    may have the task now. ``remaining()`` returns the time until the lease or the timeout expires.
 
-    If the call that took the task had to wait, the client assumes that the answer took at most a tenth of
-    the timeout. After :meth:`extend` it assumes nothing. If the task is removed or its queue cleared, no
-    other worker gets it, and this one finds out when it finishes or extends the task.
+    If the call that took the task had to wait, the client does not know exactly when the timeout began. It
+    assumes that the answer took at most a tenth of the timeout to arrive. After :meth:`extend`, no such
+    estimate is needed. If the task is removed or its queue is cleared, no other worker gets the task. This
+    worker learns of the removal when it finishes or extends the task.
     """
 
     @property
@@ -3905,8 +3987,8 @@ class Task(Held, Generic[V]):
 
     @property
     def state(self) -> str:
-        """The lease state of this task, as for any grant. It is also ``lost`` if the worker, on finishing or
-        extending the task, found that it had been removed or had timed out.
+        """The state of the task's lease, as for a lock's grant. The state is also ``lost`` if an attempt to
+        finish or extend the task showed that it was removed or had timed out.
         """
         return self._resolve().state
 
@@ -3915,10 +3997,12 @@ class Task(Held, Generic[V]):
         return self._call(timeout, "complete")
 
     def fail(
-        self, retry_in: Duration | None = USUAL_PAUSE, *, error: str = "", timeout: Duration | None = None
+        self, retry_in: Duration | None = DEFAULT_FAIL_PAUSE, *, error: str = "",
+        timeout: Duration | None = None
     ) -> bool:
-        """Ends this attempt. The task is tried again after ``retry_in`` seconds. It becomes a dead letter if
-        that is None, or if it has no attempts left. Returns False if the worker does not have it any more.
+        """Ends this attempt. The task is tried again after ``retry_in`` seconds. The task becomes a dead
+        letter if ``retry_in`` is None, or if it has no attempts left. Returns False if the worker does not
+        have it any more.
 
         By default the first ten retries are immediate. Later ones wait 2 s, 4 s and so on up to a minute, so
         that other tasks get their turn. From feature level 13 on, a dead letter keeps the first 500 bytes of
@@ -3936,8 +4020,8 @@ class Task(Held, Generic[V]):
 class Work(Items[Task[V]]):
     """The tasks of one worker, from :meth:`WorkQueue.work`: ``for task in queue.work():``.
 
-    Call :meth:`close` to stop the worker, for example on SIGTERM: it gets no more tasks. A task that it has
-    stays its own until it is finished.
+    Call :meth:`close` to stop the worker, for example on SIGTERM: the worker then gets no more tasks. It
+    keeps its current tasks until it has finished them.
     """
 
 
@@ -3961,8 +4045,8 @@ class WriteGrant(Fence):
     """
 
     def downgrade(self, *, timeout: Duration | None = None) -> bool:
-        """Keeps the lock for reading only, so that other readers get it, too. No writer gets it in between.
-        Returns False if it was already lost or released.
+        """Turns this write grant into a read grant, so that other readers can acquire the lock too. No writer
+        can acquire it in between. Returns False if the lock was already lost or released.
 
         The token stays the same, and ``check`` still passes. If the call is cancelled, the downgrade
         continues in the background.
@@ -3975,7 +4059,7 @@ class WriteLock(Acquirer[WriteGrant]):
 
 
 class Membership(Held, Generic[V, M, R]):
-    """The membership of this client, until it leaves or loses its lease.
+    """This client's membership in a group. It lasts until the client leaves or loses its lease.
 
     ``with membership:`` runs a block and then leaves the group. If the lease is lost, ``grant.lost`` is
     true then, and leaving the block raises SessionLost. A membership can be entered once.
@@ -4001,15 +4085,16 @@ class Membership(Held, Generic[V, M, R]):
     def receive(self, *, timeout: Duration | None = None) -> Message[M]:
         """Waits for the next message to this member or to any member, and returns it.
 
-        Acknowledge it when it is handled. If this client dies or leaves before that, a message to any member
-        goes to another member, and a message to this member waits for it to rejoin within its grace period.
-        So a message may be handled twice. A cancelled call leaves the message for the next call.
+        Acknowledge the message once you have handled it. This client may die or leave before that. A message
+        to any member then goes to another member. A message to this particular member is kept during the
+        member's grace period, in case it rejoins. So a message may be handled twice. A cancelled call leaves
+        the message for the next call.
         """
         return self._call(timeout, "receive")
 
     def messages(self, *, timeout: Duration | None = None) -> Items[Message[M]]:
-        """Iterates over the messages as :meth:`receive` returns them, with ``for``. Ends when the
-        client leaves. It needs no closing.
+        """Iterates over the messages as :meth:`receive` returns them, with ``for``. The iteration ends
+        when the client leaves the group. The iterator does not have to be closed.
         """
         return self._iterate(timeout, "messages")
 
@@ -4038,7 +4123,9 @@ class Registration(Remote, Generic[V, M, R]):
         return self._resolve().is_member
 
     def update(self, metadata: V, *, timeout: Duration | None = None) -> None:
-        """Replaces the metadata, also for later joins. If the call is cancelled, a later join may undo it."""
+        """Replaces the metadata. Later rejoins use the new metadata too. If this call is cancelled, a later
+        rejoin may restore the old metadata.
+        """
         return self._call(timeout, "update", metadata)
 
     def receive(self, *, timeout: Duration | None = None) -> Message[M]:
@@ -4059,7 +4146,8 @@ class Registration(Remote, Generic[V, M, R]):
 
 
 class Round(Held):
-    """This client's part in a round, from :meth:`Barrier.enter` until it leaves or loses its lease.
+    """This client's membership in one round of a barrier. It lasts from :meth:`Barrier.enter` until the
+    client leaves the round or loses its lease.
 
     ``with round:`` runs a block and then waits until all parties have left. If the block raises an
     error or is cancelled, the client leaves without waiting. A round can be entered once.
@@ -4073,17 +4161,17 @@ class Round(Held):
 
 
 class KvLease(Held):
-    """A lease of a key space. The entries that were put with it are removed when it ends: up to 150 of them
-    atomically, more in parts.
+    """A lease of a key space. When it ends, the entries that were put with it are removed. Up to 150 entries
+    are removed atomically, and more entries are removed in several steps.
 
     A lease without a time to live lasts as long as this client's session, so the entries show that the
     program is alive. ``with lease:`` runs a block and then ends the lease. If the session is lost, the
     entries are gone for all clients, the block is cancelled, and SessionLost raised.
 
     A lease with a time to live ends that long after the last :meth:`renew`, whatever happens to this client.
-    After an outage of the cluster, such as a leader change, that time starts again, up to five minutes.
-    :attr:`state` and :attr:`lost` then say what the last call found, and :meth:`remaining` is 0: ask
-    :meth:`info`. A lease can be entered once.
+    After an outage of the cluster, such as a leader change, the time to live starts again, but for at most
+    five minutes. For such a lease, :attr:`state` and :attr:`lost` only reflect the last call, and
+    :meth:`remaining` is always 0. Use :meth:`info` to get the remaining time. A lease can be entered once.
     """
 
     @property
@@ -4108,7 +4196,7 @@ class KvLease(Held):
         return self._call(timeout, "info", read=read)
 
     def keys(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Items[Key]:
-        """Iterates over the keys of the entries that end with the lease, in order, with ``for``."""
+        """Iterates over the keys of the entries that are attached to the lease, in order, with ``for``."""
         return self._iterate(timeout, "keys", read=read)
 
 

@@ -21,7 +21,7 @@ import anyio
 from quorate.primitives.runtime.exiting import after_exit_handlers
 from quorate.primitives.wire.codec import encode_user_value
 from quorate.router.blocking.waits import get_own_thread
-from quorate.router.client.driver import leave_to_parent
+from quorate.router.client.driver import abandon_after_fork
 from quorate.router.clocks import steady_seconds
 
 EXIT_SECONDS: Final = 3.0
@@ -126,7 +126,7 @@ def check_for_fork() -> None:
     if _owner_pid[0] != os.getpid():
         with _fork_check_lock:
             if _owner_pid[0] != os.getpid():
-                leave_to_parent()
+                abandon_after_fork()
                 _after_fork()
 
 

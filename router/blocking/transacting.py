@@ -168,7 +168,7 @@ class Transacting(Remote):
         code does not run on that thread. Blocking objects in a collection, such as a queue's tasks, are
         replaced by their async objects."""
         has_tasks = isinstance(argument, list | tuple | set) and any(
-            isinstance(one, Remote) for one in argument
+            isinstance(element, Remote) for element in argument
         )
         if isinstance(argument, Iterator):
             return self._unwrap_all(self._copy_iterable(argument))

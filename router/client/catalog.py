@@ -44,7 +44,7 @@ class Listing(NamedTuple):
         return split_name(self.name)[1]
 
 
-class _Pages:
+class _GroupCursor:
     """The paging state of a listing in one group: the names fetched so far, and the name after which the next
     page starts."""
 
@@ -131,7 +131,7 @@ class Catalog:
         driver = self._driver
         await driver.outcome(driver.core.catalog.map(driver.begin()))
         current_map: ShardMap | None = None
-        group_pages: list[_Pages] = []
+        group_pages: list[_GroupCursor] = []
         last_name = ""
         while True:
             shard_map = driver.core.shard_map
@@ -144,7 +144,7 @@ class Catalog:
                 # Names have moved to other groups: fetch new pages from all groups, starting after the last
                 # name that was yielded.
                 group_pages = [
-                    _Pages(GroupId(group), last_name)
+                    _GroupCursor(GroupId(group), last_name)
                     for group in sorted(set(shard_map.owners))
                     if group not in skipped_groups
                 ]
@@ -161,12 +161,12 @@ class Catalog:
                 last_name = entry.name
                 yield entry
 
-    async def _fetch(self, group_pages: list[_Pages], namespace: str, prefix: str, type: int) -> None:
+    async def _fetch(self, group_pages: list[_GroupCursor], namespace: str, prefix: str, type: int) -> None:
         """Fetches the next page from each of several groups, concurrently. If a page has no name of the
         wanted type, continues with that group's next page."""
         driver, core = self._driver, self._driver.core
         while group_pages:
-            calls: list[tuple[_Pages, Call]] = []
+            calls: list[tuple[_GroupCursor, Call]] = []
             try:
                 for pages in group_pages:
                     call = core.catalog.list_names(
@@ -192,5 +192,5 @@ class Catalog:
         await driver.outcome(core.node_requests.shard_map(everywhere=True))
 
 
-def _next_name(pages: _Pages) -> bytes:
+def _next_name(pages: _GroupCursor) -> bytes:
     return pages.entries[-1].name.encode()

@@ -136,7 +136,7 @@ class Namespaces:
         in_flight: deque[tuple[Reference, Call, int]] = deque()
         catalog, deleted_count, load = Catalog(driver), 0, 0
 
-        async def finish_down_to(limit: int) -> None:
+        async def wait_until_load(limit: int) -> None:
             nonlocal deleted_count, load
             while load > limit:
                 ref, call, weight = in_flight[0]
@@ -159,8 +159,8 @@ class Namespaces:
                     in_flight.append((ref, core.catalog.delete(driver.begin(), ref), weight))
                     load += weight
                     if load >= CONCURRENT_DELETIONS_MAX:
-                        await finish_down_to(CONCURRENT_DELETIONS_MAX // 2)
-            await finish_down_to(0)
+                        await wait_until_load(CONCURRENT_DELETIONS_MAX // 2)
+            await wait_until_load(0)
         finally:
             for ref, call, _ in in_flight:
                 core.cancel(driver.clock(), call)

@@ -30,13 +30,13 @@ class MemoryLink:
         "_finishing",
         "_inbox",
         "_inbox_bytes",
-        "_is_taking",
+        "_is_in_data_callback",
         "_lost_reason",
+        "_on_data",
         "_on_end",
         "_other",
         "_receiver",
         "_runner",
-        "_watcher",
         "queue_bytes_max",
     )
 
@@ -51,9 +51,9 @@ class MemoryLink:
         self._receiver: trio.lowlevel.Task | None = None
         self._drainer: trio.lowlevel.Task | None = None
         self._runner: trio.lowlevel.Task | None = None
-        self._watcher: Callable[[bytes], bool] | None = None
+        self._on_data: Callable[[bytes], bool] | None = None
         self._on_end: Callable[[BaseException | None], object] | None = None
-        self._is_taking = False
+        self._is_in_data_callback = False
 
     @property
     def is_lost(self) -> bool:
@@ -95,8 +95,8 @@ class MemoryLink:
             await trio.lowlevel.wait_task_rescheduled(self._abort_receiver)
         return self._pop_inbox()
 
-    async def receive_into(self, take: Callable[[bytes], bool]) -> None:
-        while take(await self.receive()):
+    async def receive_into(self, on_data: Callable[[bytes], bool]) -> None:
+        while on_data(await self.receive()):
             pass
 
     def watch(self, take: Callable[[bytes], bool], on_end: Callable[[BaseException | None], object]) -> bool:
@@ -105,13 +105,13 @@ class MemoryLink:
         :meth:`send`. It is never re-entered: data that is sent while ``take`` runs is delivered after
         ``take`` returns.
         """
-        self._watcher, self._on_end = take, on_end
+        self._on_data, self._on_end = take, on_end
         self._deliver_to_watcher()
         return True
 
     def _deliver_to_watcher(self) -> None:
         """Passes the received data to the callback of :meth:`watch`, if there is one."""
-        while self._watcher is not None and not self._is_taking:
+        while self._on_data is not None and not self._is_in_data_callback:
             if self._lost_reason is None and not self._inbox:
                 if self._other._lost_reason is None and not self._other._finishing:
                     return
@@ -119,19 +119,19 @@ class MemoryLink:
             if self._lost_reason is not None:
                 self._end_watch(LinkLost(self._lost_reason))
                 return
-            self._is_taking = True
+            self._is_in_data_callback = True
             try:
-                wants_more = self._watcher(self._pop_inbox())
+                wants_more = self._on_data(self._pop_inbox())
             except BaseException as error:
                 self._end_watch(error)
                 return
             finally:
-                self._is_taking = False
+                self._is_in_data_callback = False
             if not wants_more:
                 self._end_watch(None)
 
     def _end_watch(self, error: BaseException | None) -> None:
-        on_end, self._watcher, self._on_end = self._on_end, None, None
+        on_end, self._on_data, self._on_end = self._on_end, None, None
         if on_end is not None:
             on_end(error)
 

@@ -68,7 +68,7 @@ class WriteTimer:
         self._is_timing = False
         self.wait_ms = 0
         """How long the timed write has waited."""
-        self._previous_ms = (0, 0)
+        self._last_latencies_ms = (0, 0)
         self._synced_round = -1
         self.idle_ms = 0
         """How long the disk has been idle, with no write pending."""
@@ -76,7 +76,7 @@ class WriteTimer:
     @property
     def lag_ms(self) -> int:
         """The disk's lag: the longest latency among the pending write and the last two timed writes."""
-        return max(self.wait_ms, self._previous_ms[0], self._previous_ms[1])
+        return max(self.wait_ms, self._last_latencies_ms[0], self._last_latencies_ms[1])
 
     def _is_waiting(self) -> bool:
         return self._writer.written < self._last_round or self._writer.synced_round < self._awaited_round
@@ -90,7 +90,7 @@ class WriteTimer:
             return
         # Also count a quick sync that began and ended between two ticks, and so was never timed.
         if self._is_timing or writer.synced_round > self._synced_round:
-            self._previous_ms = (self._previous_ms[1], self.wait_ms)
+            self._last_latencies_ms = (self._last_latencies_ms[1], self.wait_ms)
             self.wait_ms = self.idle_ms = 0
         self._synced_round = writer.synced_round
         self._last_round, self._awaited_round = writer.next_round - 1, writer.awaited_round
@@ -124,14 +124,14 @@ class HungDisks:
         self._up_nodes: Final = present
         self._on_peer_sidelined: Final = peer_sidelined
         self._timer: Final = WriteTimer(writer)
-        self._ran_ms = 0
+        self._running_time_ms = 0
         """A clock that advances only while the process runs, so that a pause of the process is not blamed on
         the disk."""
         self._due_ms = 0
-        self._reported_ms = 0
+        self._reported_lag_ms = 0
         self._reports: Final[dict[NodeId, tuple[int, int]]] = {}
-        """For each peer that has reported a slow disk: its latency in ms, and ``_ran_ms`` at the time of the
-        report."""
+        """For each peer that has reported a slow disk: its latency in ms, and ``_running_time_ms`` at the
+        time of the report."""
         self._extended_drivers: list[GroupDriver] = []
         """The replicas whose election timeouts are extended because of slow disks."""
         self.hung_ms = 0
@@ -150,7 +150,7 @@ class HungDisks:
         """Records a peer's report of its disk latency, and of whether it has sidelined replicas because its
         disk hangs. ``report`` is a heartbeat message to the reserved replica id :data:`LAG_REPORT_REPLICA`,
         which marks such reports."""
-        self._reports[node] = (int(report.hint), self._ran_ms)
+        self._reports[node] = (int(report.hint), self._running_time_ms)
         self._on_peer_sidelined(node, report.reject)
 
     def tick(self, elapsed_ms: int, timing: Timing) -> None:
@@ -159,27 +159,27 @@ class HungDisks:
         of their groups)."""
         if not self._has_own_disk:
             return
-        self._ran_ms += elapsed_ms
+        self._running_time_ms += elapsed_ms
         self._timer.tick(elapsed_ms)
         lag_ms = self._timer.lag_ms if self._timer.lag_ms >= NOTICEABLE_MS else 0
-        if not (lag_ms or self._reported_ms or self._reports) or self._ran_ms < self._due_ms:
+        if not (lag_ms or self._reported_lag_ms or self._reports) or self._running_time_ms < self._due_ms:
             return
-        self._due_ms = self._ran_ms + timing.heartbeat_ms
+        self._due_ms = self._running_time_ms + timing.heartbeat_ms
         limit_ms = max(HUNG_MS, 2 * timing.election_ms)
         for node, (peer_lag_ms, reported_at_ms) in list(self._reports.items()):
-            if not peer_lag_ms or self._ran_ms > reported_at_ms + limit_ms:
+            if not peer_lag_ms or self._running_time_ms > reported_at_ms + limit_ms:
                 del self._reports[node]
                 self._on_peer_sidelined(node, False)
         self.probe(NOTICEABLE_MS)
-        self._note_hang(lag_ms if lag_ms >= limit_ms else 0)
+        self._set_hung_ms(lag_ms if lag_ms >= limit_ms else 0)
         lags = self._collect_peer_lags()
         if self.hung_ms or self.is_sidelined:
             self._update_sidelining(lags, limit_ms)
         self._extend_elections({**lags, self._node: lag_ms})
-        if lag_ms or self._reported_ms:
+        if lag_ms or self._reported_lag_ms:
             self._send_lag_report(lag_ms)
 
-    def _note_hang(self, hung_ms: int) -> None:
+    def _set_hung_ms(self, hung_ms: int) -> None:
         if hung_ms and not self.hung_ms:
             self._outbox.log_warning(
                 f"the disk hangs: a write has waited for {hung_ms // 1000} s; nodes with working disks take "
@@ -226,7 +226,7 @@ class HungDisks:
                     self._extended_drivers.append(driver)
 
     def _send_lag_report(self, lag_ms: int) -> None:
-        self._reported_ms = lag_ms
+        self._reported_lag_ms = lag_ms
         heartbeat = Message(
             MessageKind.HEARTBEAT,
             NO_REPLICA,

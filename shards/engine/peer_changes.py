@@ -93,7 +93,7 @@ class PeerChanges:
     def on_peer_sidelined(self, node: NodeId, is_sidelined: bool) -> None:
         """Records whether a peer has left its groups because its disk hangs. No election is started here,
         since the peer's replicas resign on their own."""
-        if not self._forwarding.peer_sidelined(node, is_sidelined):
+        if not self._forwarding.set_peer_sidelined(node, is_sidelined):
             return
         self.presence.update(node)
         if is_sidelined:
@@ -123,10 +123,10 @@ class PeerChanges:
         """Handles a peer that is connected but has stopped sending. Groups that thereby lose their leader or
         their quorum are woken, or queued for an election. Requests that were forwarded to it fail, so that
         clients retry them."""
-        self._answer_lost(self._forwarding.peer_silent(node))
+        self._answer_lost(self._forwarding.on_peer_silent(node))
         self.elections.on_nodes_changed()
         for driver in self._groups.all.values():
-            if driver.peer_silent(node, self.presence.present):
+            if driver.on_peer_silent(node, self.presence.present):
                 if driver.leads or driver.group == SYSTEM_GROUP:
                     self._groups.touch(driver)
                 else:
@@ -135,10 +135,10 @@ class PeerChanges:
     def on_peer_heard(self, node: NodeId) -> None:
         """Handles a silent peer that has started to send again. If the peer still leads a group, the local
         replica follows it again. If this node leads a group, it sends the peer a heartbeat."""
-        self._forwarding.peer_heard(node)
+        self._forwarding.on_peer_heard(node)
         self.elections.on_nodes_changed()
         for driver in self._groups.all.values():
-            if driver.peer_heard(node):
+            if driver.on_peer_heard(node):
                 self.elections.discard_group(driver.group)
                 self._greet(driver, node)
 

@@ -39,7 +39,7 @@ class Presence:
 
     def __init__(self, context: NodeContext) -> None:
         self._connected: Final = context.connected_peers
-        self._working: Final = context.working_peers
+        self._working_peers: Final = context.working_peers
         self._send: Final = context.outbox.peer
         self._disk: Final = context.disk
         self._config = context.settings.raft
@@ -49,9 +49,9 @@ class Presence:
         """The ticks since the last message from each connected peer. Only peers that have sent
         ``SIGN_OF_LIFE`` are tracked."""
         self._silent: Final[set[NodeId]] = set()
-        self._unsent_ticks = 0
+        self._ticks_since_sent = 0
 
-    def retime(self, config: Config) -> None:
+    def set_timeouts(self, config: Config) -> None:
         """Sets a new election timeout and heartbeat interval. Also resets the timers that measure how long
         each peer has been silent."""
         self._config = config
@@ -66,7 +66,7 @@ class Presence:
     def update(self, node: NodeId) -> None:
         """Adds a peer to :attr:`present` if it is connected, is not silent, and has a working disk. Otherwise
         removes it."""
-        if node in self._working and node not in self._silent:
+        if node in self._working_peers and node not in self._silent:
             self.present.add(node)
         else:
             self.present.discard(node)
@@ -104,9 +104,9 @@ class Presence:
         alive. Returns the peers that newly count as failed, because they have sent nothing for an election
         timeout."""
         config = self._config
-        self._unsent_ticks += ticks
-        if config.quiesces and self._unsent_ticks >= config.heartbeat_ticks:
-            self._unsent_ticks = 0
+        self._ticks_since_sent += ticks
+        if config.quiesces and self._ticks_since_sent >= config.heartbeat_ticks:
+            self._ticks_since_sent = 0
             for node in self._connected:
                 self._send(node, Priority.CONTROL, SIGN_OF_LIFE)
                 if self._disk.shortage:

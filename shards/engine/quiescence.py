@@ -17,7 +17,7 @@ from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.shards.engine.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
 
-KEPT_MS: Final = 30_000
+KEEP_IN_MEMORY_MS: Final = 30_000
 """A quiesced group keeps its state in memory for this long after its last use."""
 RELEASE_CHECKS_PER_TICK: Final = 1000
 """The maximum number of quiesced groups that one tick checks for state to free."""
@@ -64,7 +64,7 @@ class Quiescence:
             since_ms, driver = in_memory.popleft()
             if not driver.is_quiesced or driver.quiesced_since_ms != since_ms:
                 continue
-            if driver.applying.applied_bytes and now_ms < since_ms + KEPT_MS:
+            if driver.applying.applied_bytes and now_ms < since_ms + KEEP_IN_MEMORY_MS:
                 in_memory.append((since_ms, driver))
             else:
                 driver.applying.release()

@@ -18,13 +18,13 @@ class Ticks:
     """The engine's tick clock. It says when a tick is due, and lets an idle node sleep through several ticks
     and handle them together."""
 
-    __slots__ = ("_next_tick_ms", "_skipped", "_tick_ms", "has_new_ticks", "heartbeat_ticks", "number")
+    __slots__ = ("_next_tick_ms", "_tick_ms", "_ticks_to_skip", "has_new_ticks", "heartbeat_ticks", "number")
 
     def __init__(self, now_ms: int, tick_ms: int, heartbeat_ticks: int) -> None:
         self._tick_ms: Final = tick_ms
         self.heartbeat_ticks = heartbeat_ticks
         self._next_tick_ms = now_ms + tick_ms
-        self._skipped = 0
+        self._ticks_to_skip = 0
         """How many of the next ticks the node sleeps through."""
         self.number = 0
         """The number of the next tick. All groups that this node leads send their heartbeats at the same tick
@@ -38,7 +38,7 @@ class Ticks:
             return 0
         ticks = (now_ms - self._next_tick_ms) // self._tick_ms + 1
         self._next_tick_ms += ticks * self._tick_ms
-        self._skipped = 0
+        self._ticks_to_skip = 0
         self.has_new_ticks = True
         return ticks
 
@@ -52,24 +52,24 @@ class Ticks:
         leads a group, and so must wake to send heartbeats. A node that leads no group wakes only if expected
         heartbeats do not arrive."""
         self.has_new_ticks = False
-        self._skipped = 0
+        self._ticks_to_skip = 0
         if is_idle:
             since_heartbeat = self.number % self.heartbeat_ticks
             ticks = self.heartbeat_ticks - 1 - since_heartbeat if leads else self.heartbeat_ticks + 1
-            self._skipped = min(ticks, SLEPT_TICKS_MAX)
+            self._ticks_to_skip = min(ticks, SLEPT_TICKS_MAX)
 
     def end_sleep(self) -> None:
         """Cancels an idle node's plan to sleep through some ticks, because new work has arrived. The node
         will wake up for the next tick."""
-        self._skipped = 0
+        self._ticks_to_skip = 0
 
     @property
     def is_sleeping(self) -> bool:
         """Whether the node is idle, and has planned not to wake up for the next tick. It handles the skipped
         ticks later."""
-        return self._skipped > 0
+        return self._ticks_to_skip > 0
 
     @property
     def wake_ms(self) -> int:
         """The time of the next tick for which the node must wake up, even if no event arrives."""
-        return self._next_tick_ms + self._skipped * self._tick_ms
+        return self._next_tick_ms + self._ticks_to_skip * self._tick_ms

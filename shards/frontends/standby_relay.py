@@ -216,7 +216,7 @@ class StandbyPorts(SystemNetwork):
         self._warn(name, f"{active.name} is active, but {reason}")
         return None
 
-    def _note_head(self) -> None:
+    def _record_lowest_head(self) -> None:
         """Records the lowest journal head seen so far. The head can move back, because a database failover
         may lose records."""
         state = self._roles.journal_state
@@ -252,7 +252,7 @@ class StandbyPorts(SystemNetwork):
     ) -> None:
         """Opens or closes a port as needed, and serves it until the relay target or the active process
         changes."""
-        self._note_head()
+        self._record_lowest_head()
         target = self._relay_target(name)
         if target is None:
             await self._close(address)
@@ -270,7 +270,7 @@ class StandbyPorts(SystemNetwork):
             # Poll, since another thread changes the target and the active process without setting an event.
             while (self._relay_target(name), self._active_id()) == (target, active_id):
                 await trio.sleep(POLL_S)
-                self._note_head()
+                self._record_lowest_head()
             nursery.cancel_scope.cancel()
 
     async def _accept(self, name: str, listener: Any, target: Address, start: Callable[..., None]) -> None:

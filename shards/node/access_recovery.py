@@ -30,7 +30,7 @@ not an administrator, a new user with another name is created instead."""
 POLL_S: Final = 1.0
 
 
-def leave_token(directory: Path, token: Token) -> None:
+def write_token_file(directory: Path, token: Token) -> None:
     """Writes a token into a node's data directory, readable only by the node's user. Raises OSError."""
     partial_file = directory / f"{FILE}.part"
     with open(open_to_write(partial_file), "wb") as file:
@@ -48,7 +48,7 @@ def wait_until_taken(directory: Path) -> bool:
     return not file_exists
 
 
-async def take_tokens(directory: Path, cluster: ClusterAccess, gate: Gate) -> None:
+async def register_recovery_tokens(directory: Path, cluster: ClusterAccess, gate: Gate) -> None:
     """Polls the node's data directory for a recovery token, and asks the cluster to accept each token that it
     finds. Runs until cancelled."""
     file = directory / FILE

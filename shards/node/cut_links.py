@@ -82,7 +82,7 @@ class PartitionWatcher:
             peers = list(engine.forwarding.connected_peers)
             views = await self._fetch_views(peers) if peers and (is_cut or lags) else {}
             if engine.cluster is not None:
-                self._choose_heirs(engine.cluster, views)
+                self._update_better_connected(engine.cluster, views)
             await self._check_access(views, lags=lags)
 
     def _may_lag(self) -> bool:
@@ -136,7 +136,7 @@ class PartitionWatcher:
                     nursery.start_soon(ask, peer)
         return views
 
-    def _choose_heirs(self, state: ClusterState, views: Views) -> None:
+    def _update_better_connected(self, state: ClusterState, views: Views) -> None:
         engine = self._engine
         own_reach = self._reachable_members(state, [engine.node, *engine.forwarding.connected_peers])
         if not self._has_unreachable_peer():
@@ -144,14 +144,14 @@ class PartitionWatcher:
         for peer, view in views.items():
             is_wider = own_reach < self._reachable_members(state, [peer, *view["reached"]])
             self._wider_reach_counts[peer] = self._wider_reach_counts[peer] + 1 if is_wider else 0
-        heirs = frozenset(
+        better_peers = frozenset(
             peer
             for peer, checks in self._wider_reach_counts.items()
             if checks >= CHECKS_MIN and peer in own_reach
         )
-        if heirs and not engine.leaderships.better_connected:
+        if better_peers and not engine.leaderships.better_connected:
             log.warning("other nodes reach a peer that this one cannot: it hands its leaderships to them")
-        engine.leaderships.better_connected = heirs
+        engine.leaderships.better_connected = better_peers
 
     async def _check_access(self, views: Views, *, lags: bool) -> None:
         """Tells the gate whether this node has missed a change of users, roles or tokens. ``lags`` says that

@@ -16,7 +16,7 @@ from quorate.shards.engine.engine import Engine
 from quorate.shards.frontends.gate.gate import Gate
 from quorate.shards.frontends.monitoring.measured import CertificateState
 from quorate.shards.logs import log
-from quorate.shards.node.access_recovery import take_tokens
+from quorate.shards.node.access_recovery import register_recovery_tokens
 from quorate.shards.node.cut_links import PartitionWatcher
 from quorate.shards.node.loops import Loop
 from quorate.shards.node.new_address import announce_address
@@ -67,18 +67,23 @@ def list_jobs(
     resources, files, engine, gate = parts.resources, parts.resources.files, parts.engine, parts.gate
     config, platform, space = resources.config, resources.platform, resources.storage.space
     yield "ending the work of refused callers", gate.run
-    yield "looking for a new administrator", partial(take_tokens, config.data, parts.cluster, gate)
+    yield (
+        "looking for a new administrator",
+        partial(register_recovery_tokens, config.data, parts.cluster, gate),
+    )
     if files.credentials is not None:
         hosts = config.advertise[0], config.cluster[config.name][0]
-        follow = partial(watch_certificates, files.credentials, hosts, (gate, parts.mux), parts.certificates)
-        yield "reading the certificates", follow
+        watch_files = partial(
+            watch_certificates, files.credentials, hosts, (gate, parts.mux), parts.certificates
+        )
+        yield "reading the certificates", watch_files
     if space is not None:
         yield "measuring the disk's space", partial(watch_space, space, engine, parts.loop)
     yield "counting for quotas", partial(count_quotas, parts, gateways)
-    cut_links = PartitionWatcher(
+    partition_watcher = PartitionWatcher(
         engine, gate, parts.address, parts.dial_local, clock=platform.clock, random=platform.random
     )
-    yield "looking for cut links", cut_links.run
+    yield "looking for cut links", partition_watcher.run
     if config.join:
         yield "announcing a new address", partial(announce_address, parts)
     yield "watching for expired tokens", partial(log_expired_tokens, parts.cluster)
@@ -214,9 +219,9 @@ def _report_certificates(files: Tls, hosts: Sequence[str], fault: str, state: Ce
     were refused. The previous files then stay in use, and ``state`` continues to describe them."""
     if not fault:
         try:
-            ends = read_certificate_expiries(files)
+            expiries = read_certificate_expiries(files)
             flaws = revocation_warning(files), missing_hosts_warning(files, hosts), usage_warning(files)
-            state.ends, state.flaws = ends, [flaw for flaw in flaws if flaw is not None]
+            state.ends, state.flaws = expiries, [flaw for flaw in flaws if flaw is not None]
         except CertificateError as error:  # The files have just changed, or are pipes.
             fault = str(error)
     state.refusal = fault and f"new certificate files are not used, the former ones stay in use: {fault}"

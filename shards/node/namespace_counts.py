@@ -36,7 +36,7 @@ RENEW_S: Final = 5.0
 """How long to wait for the nodes to recount the partitions that have changed. After this timeout, the
 previous counts of those partitions are used."""
 RECOUNT_POLL_S: Final = 0.25
-SILENT_S: Final = 30.0
+INCOMPLETE_S_MAX: Final = 30.0
 """A namespace's count is stale once any part of the namespace has been impossible to count for this long."""
 RECOUNT_LAG_S_MAX: Final = 900.0
 """A count is stale once a changed partition has waited this long for its recount."""
@@ -83,14 +83,14 @@ class NamespaceCount:
         """The groups whose partitions have all been counted in ``_bytes`` at least once."""
         self._complete_at_s = trio.current_time()
         """The time of the last count that missed no part."""
-        self._waited_s = 0
+        self._recount_lag_s = 0
 
     def describe_age(self) -> dict[str, int]:
         """Returns a dict with two keys. ``AGE`` is the age of the count in seconds. ``STALE`` is 1 if the
         count is too old, and 0 otherwise."""
-        silent_s = trio.current_time() - self._complete_at_s
-        is_stale = silent_s > SILENT_S or self._waited_s > RECOUNT_LAG_S_MAX
-        return {AGE: int(silent_s) + self._waited_s, STALE: int(is_stale)}
+        incomplete_s = trio.current_time() - self._complete_at_s
+        is_stale = incomplete_s > INCOMPLETE_S_MAX or self._recount_lag_s > RECOUNT_LAG_S_MAX
+        return {AGE: int(incomplete_s) + self._recount_lag_s, STALE: int(is_stale)}
 
     async def count(self, client: Client, nodes: Collection[NodeId], kinds: Collection[str]) -> Usage:
         """Counts the namespace's usage for the given kinds of quota. Raises Unavailable if a group goes down
@@ -128,16 +128,16 @@ class NamespaceCount:
                 len(self._keys[id]) < max(1, primitive.partitions) for id, primitive in stored.items()
             ):
                 usage.incomplete.add(QuotaKind.KEYS)
-        self._waited_s = 0
+        self._recount_lag_s = 0
         if QuotaKind.BYTES in kinds:
             totals = await _recount_stored_bytes(client, nodes, stored)
             has_all = totals["partitions"] == sum(max(1, one.partitions) for one in stored.values())
-            self._note_bytes(totals, groups)
+            self._update_group_bytes(totals, groups)
             is_exact = has_all and not totals["uncounted"]  # Nodes of release 1.2 report no bytes per group.
             usage.used[QuotaKind.BYTES] = totals[QuotaKind.BYTES] if is_exact else sum(self._bytes.values())
             if not is_listed or not (is_exact or groups <= self._counted_groups):
                 usage.incomplete.add(QuotaKind.BYTES)
-            is_complete, self._waited_s = is_complete and has_all, totals["waited_s"]
+            is_complete, self._recount_lag_s = is_complete and has_all, totals["waited_s"]
         if live_kinds := [kind for kind in (QuotaKind.WAITING, QuotaKind.WATCHES) if kind in kinds]:
             totals = await _ask_nodes(client, nodes, self.primitives, renew=False)
             usage.used.update({kind: totals[kind] for kind in live_kinds})
@@ -178,7 +178,7 @@ class NamespaceCount:
                 [partial(read_partition_size, at) for at in range(primitive.partitions) if not is_down[at]]
             )
 
-    def _note_bytes(self, totals: Mapping[str, int], groups: set[GroupId]) -> None:
+    def _update_group_bytes(self, totals: Mapping[str, int], groups: set[GroupId]) -> None:
         self._bytes = {group: self._bytes.get(group, 0) for group in groups}
         for group in groups:
             if (size := totals.get(f"bytes {group}")) is None:

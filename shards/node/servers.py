@@ -151,10 +151,10 @@ async def serve_standby(config: NodeConfig, standby: DatabaseStatus, files: Node
     gate = Gate(credentials=files.credentials)
     async with trio.open_nursery() as nursery:
         if files.credentials is not None:
-            follow = partial(
+            watch_files = partial(
                 watch_certificates, files.credentials, config.advertise[:1], (gate,), files.certificates
             )
-            nursery.start_soon(keep_running, "reading the certificates", follow)
+            nursery.start_soon(keep_running, "reading the certificates", watch_files)
         if files.audit is not None:
             nursery.start_soon(
                 keep_running, "writing the audit log", partial(flush_audit_counts, files.audit)

@@ -8,7 +8,7 @@ import pytest
 
 import quorate
 import quorate.blocking
-from quorate.primitives.types.log.handle import HELD_BACK_MAX, SAVE_EVERY
+from quorate.primitives.types.log.handle import SAVE_EVERY, UNSAVED_LAG_WARNING
 
 pytestmark = pytest.mark.cluster
 
@@ -33,10 +33,10 @@ def test_a_thread_holds_the_position_back_until_it_asks_again(quorate_url, way):
 def test_an_entry_that_is_never_finished_is_reported_once(quorate_url, caplog):
     with quorate.blocking.connect(quorate_url) as client, ThreadPoolExecutor(1) as slow:
         log = client.log("l")
-        log.append_many(range(HELD_BACK_MAX + 5))
+        log.append_many(range(UNSAVED_LAG_WARNING + 5))
         entries = log.consume("c")
         slow.submit(next, entries).result()
-        list(islice(entries, HELD_BACK_MAX + 4))
+        list(islice(entries, UNSAVED_LAG_WARNING + 4))
         assert caplog.text.count("cannot save a position past the entry 0") == 1
 
 

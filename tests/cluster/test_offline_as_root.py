@@ -13,7 +13,7 @@ import quorate
 from quorate.ops.backups import saving
 from quorate.ops.backups.archive import write_durably
 from quorate.ops.nodes.new_tokens import new_token
-from quorate.shards.node.access_recovery import leave_token
+from quorate.shards.node.access_recovery import write_token_file
 from quorate.shards.replica.interfaces.store import StoreFailed
 from quorate.shards.storage.store.directory import DirectoryRefused, StoreDirectory, lock_directory
 from quorate.shards.storage.store.directory_lock import DirectoryLock
@@ -75,7 +75,7 @@ def save_file(data: Path) -> None:
 
 
 WRITERS: dict[str, Callable[[Path], object]] = {
-    "new-administrator.part": lambda data: leave_token(data, new_token("recovery")[1]),
+    "new-administrator.part": lambda data: write_token_file(data, new_token("recovery")[1]),
     "lock": lambda data: DirectoryLock(data / "lock"),
     "store.new": lambda data: write_small_file(data / "store", {}),
     "times": lambda data: NotesFile(data / "times"),

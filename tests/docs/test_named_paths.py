@@ -11,7 +11,7 @@ import pytest
 from quorate._former_paths import PACKAGES
 from quorate.bench.load.runs import registry
 from quorate.bench.verify.processes.faults import REGISTRY
-from quorate.bench.verify.processes.planning import LOADED
+from quorate.bench.verify.processes.planning import FAULT_NAMES
 from quorate.bench.verify.world import faults
 
 ROOT = Path(__file__).parents[2]
@@ -90,7 +90,7 @@ def test_a_wrong_name_is_noticed() -> None:
 
 def test_every_kind_of_fault_is_described() -> None:
     assert [name for name in faults.KINDS if f"``{name}``" not in faults.__doc__] == []
-    assert [name for name in LOADED if not REGISTRY[name].__doc__] == []
+    assert [name for name in FAULT_NAMES if not REGISTRY[name].__doc__] == []
 
 
 def test_every_system_that_can_be_measured_is_described() -> None:

@@ -260,4 +260,4 @@ async def staged() -> AsyncIterator[Stage]:
         yield stage
         nursery.cancel_scope.cancel()
     usage = stage.feed.usage
-    assert (usage.watches, usage.waiting, usage.backlog_bytes, stage.feed.inner_watches) == (0, 0, 0, 0)
+    assert (usage.watches, usage.waiting, usage.backlog_bytes, stage.feed.internal_watches) == (0, 0, 0, 0)

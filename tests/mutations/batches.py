@@ -180,7 +180,7 @@ def _batch_over_a_gap(patch: Patch) -> None:
             calls.append(call)
             other = self._resend[0] if self._resend else self.waiting.first()
             is_alone = call.deferred or call.is_cancelled or call.type <= 2
-            if other is None or is_alone or not other.may_follow(call):
+            if other is None or is_alone or not other.can_batch_after(call):
                 break
         return calls
 

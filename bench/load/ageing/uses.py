@@ -46,9 +46,9 @@ async def _collect(items: AsyncIterator[object]) -> list[object]:
 
 
 async def _churn_sorted_map(client: Client, numbers: range) -> None:
-    entries, keys = client.sorted_map("sorted_map"), _make_keys(numbers)
-    await entries.put_many(dict.fromkeys(keys, _VALUE))
-    await entries.remove_range(keys[0], "l")
+    sorted_map, keys = client.sorted_map("sorted_map"), _make_keys(numbers)
+    await sorted_map.put_many(dict.fromkeys(keys, _VALUE))
+    await sorted_map.remove_range(keys[0], "l")
 
 
 async def _churn_sorted_set(client: Client, numbers: range) -> None:

@@ -19,7 +19,7 @@ SAMPLE_RATE: Final = 199
 sample."""
 END_SECONDS: Final = 120.0
 """How long to wait for py-spy to write its file and exit."""
-REST: Final = "the rest"
+OTHER_STEP: Final = "the rest"
 STEPS: Final[Mapping[str, tuple[str, ...]]] = {
     "decode and encode": (
         "primitives/wire/codec",
@@ -50,7 +50,7 @@ STEPS: Final[Mapping[str, tuple[str, ...]]] = {
     "log write (RocksDB)": ("shards/storage/store", "rocksdict"),
     "calls": ("router/", "shards/engine/dispatch", "shards/replica/messages/", "shards/engine/watches/"),
     "rounds": ("shards/",),
-    REST: ("bench/",),
+    OTHER_STEP: ("bench/",),
 }
 """Maps each step of a write to the path prefixes of the modules and libraries that belong to it. The first
 matching step wins, so a module must be listed before its folder."""
@@ -171,7 +171,7 @@ def count_steps(stacks: str, *, client: bool, compiled: Sequence[str] | None = N
         thread, *frames = stack.split(";")
         if "MainThread" in thread and not any(map(_is_system_call, frames[-3:])):
             steps = (_step_of_frame(frame, modules) for frame in reversed(frames))
-            step = next(filter(None, steps), REST)
+            step = next(filter(None, steps), OTHER_STEP)
             # A client has no apply step. It uses the modules of that step to make calls.
             counts["calls" if client and step == "apply" else step] += int(count)
     return dict(counts)

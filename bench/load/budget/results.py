@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from quorate.bench.load.budget.profile import REST, STEPS
+from quorate.bench.load.budget.profile import OTHER_STEP, STEPS
 from quorate.bench.load.runs.results import MachineInfo
 from quorate.bench.load.runs.sampling import ThreadTimes, read_thread_times
 
@@ -18,7 +18,7 @@ OTHER: Final = "other node"
 KERNEL: Final = "kernel"
 SYNC: Final = "sync thread"
 ROCKSDB: Final = "RocksDB background"
-ALL_STEPS: Final = (KERNEL, *(step for step in STEPS if step != REST), SYNC, ROCKSDB, REST)
+ALL_STEPS: Final = (KERNEL, *(step for step in STEPS if step != OTHER_STEP), SYNC, ROCKSDB, OTHER_STEP)
 
 
 class Account(msgspec.Struct, frozen=True, kw_only=True):
@@ -54,13 +54,13 @@ def cpu_time_between(
 ) -> Account:
     """The CPU seconds of a process between two samples of its threads."""
     spent = dict.fromkeys(Account.__struct_fields__, 0.0)
-    for thread, now in after.items():
-        earlier = before.get(thread, ThreadTimes(now.name, 0.0, 0.0))
-        user, system = now.user - earlier.user, now.system - earlier.system
+    for thread, current in after.items():
+        earlier = before.get(thread, ThreadTimes(current.name, 0.0, 0.0))
+        user, system = current.user - earlier.user, current.system - earlier.system
         if thread == pid:
             spent["user"], spent["system"] = user, system
         else:
-            spent["rocksdb" if now.name.startswith("rocksdb:") else "sync"] += user + system
+            spent["rocksdb" if current.name.startswith("rocksdb:") else "sync"] += user + system
     return Account(**spent)
 
 
@@ -101,7 +101,7 @@ class Part(msgspec.Struct, frozen=True, kw_only=True):
         according to the profiler's samples; the other times come from the kernel's counters."""
         step_times = dict.fromkeys(ALL_STEPS, 0.0)
         total = sum(self.samples.values())
-        for step, count in (self.samples or {REST: 1}).items():
+        for step, count in (self.samples or {OTHER_STEP: 1}).items():
             step_times[step] = self.account.user * count / (total or 1)
         return {
             **step_times,

@@ -104,10 +104,10 @@ def measure_redis_client(url: str, calls: int) -> float:
         return measure_call(lambda: client.get("key"), calls)
 
 
-async def measure_idle_clients(url: str, number: int) -> float:
-    """Opens ``number`` idle clients in this process, and returns the CPU seconds that each uses per
+async def measure_idle_clients(url: str, client_count: int) -> float:
+    """Opens ``client_count`` idle clients in this process, and returns the CPU seconds that each uses per
     second."""
-    async with connected(url, number) as clients:
+    async with connected(url, client_count) as clients:
         names = await find_name_in_each_group(clients[0], "")
         # An entry bound to the session makes the client keep renewing its lease in that group.
         for client in clients:
@@ -116,7 +116,7 @@ async def measure_idle_clients(url: str, number: int) -> float:
         await trio.sleep(IDLE_SECONDS / 3)
         began = time.process_time()
         await trio.sleep(IDLE_SECONDS)
-        return (time.process_time() - began) / IDLE_SECONDS / number
+        return (time.process_time() - began) / IDLE_SECONDS / client_count
 
 
 def format_table(rounds: Sequence[Mapping[str, float]]) -> str:

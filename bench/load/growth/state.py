@@ -81,11 +81,11 @@ async def fill(url: str, entries: int, value_bytes: int, name: str = "words") ->
     batch_starts, random = iter(range(0, entries, batch_size)), Random(1)
     began = reported_at = time.monotonic()
 
-    async def write(words: Map) -> None:
+    async def write(entry_map: Map) -> None:
         nonlocal reported_at
         for start in batch_starts:
             numbers = range(start, min(start + batch_size, entries))
-            await words.put_many({_key(number): random.randbytes(value_bytes) for number in numbers})
+            await entry_map.put_many({_key(number): random.randbytes(value_bytes) for number in numbers})
             if time.monotonic() - reported_at > PROGRESS_SECONDS:
                 reported_at = time.monotonic()
                 say(f"{name}: {start / entries:.0%} written after {reported_at - began:.0f} s")
@@ -101,9 +101,9 @@ async def read_samples(url: str, entries: int, name: str = "words") -> None:
     numbers = iter(range(0, entries, max(entries // READS, 1)))
     missing = []
 
-    async def get(words: Map) -> None:
+    async def get(entry_map: Map) -> None:
         for number in numbers:
-            if await words.get(_key(number)) is None:
+            if await entry_map.get(_key(number)) is None:
                 missing.append(number)
 
     async with connect(url) as client, trio.open_nursery() as nursery:

@@ -88,7 +88,7 @@ SYSTEM_CLOCK: Final = SystemClock()
 
 _COUNT: Final = struct.Struct(">H")
 """The number of commands in an encoded batch."""
-_FOUND: Final = struct.Struct(">QBH")
+_CATALOG_ENTRY: Final = struct.Struct(">QBH")
 
 
 class MemoryRows:
@@ -456,7 +456,7 @@ class FakeNode:
             return self._entry
         self._revision += 1
         if record[0] == Kind.QUERY or (record[0] == Kind.COMMAND and record[TYPE_AT] == Type.CATALOG):
-            return encode_answer(Code.OK, self._revision, _FOUND.pack(self._revision, Map.TYPE, 16))
+            return encode_answer(Code.OK, self._revision, _CATALOG_ENTRY.pack(self._revision, Map.TYPE, 16))
         return encode_answer(Code.OK, self._revision)
 
     async def receive(self) -> bytes:

@@ -47,7 +47,7 @@ class Dialler:
         """Maps the file descriptor of each connection that still waits for WELCOME to its socket and its
         start time."""
         self._idle_sockets: Final[list[socket.socket]] = []
-        self._slowest = 0.0
+        self._slowest_seconds = 0.0
 
     def __enter__(self) -> Dialler:
         return self
@@ -64,9 +64,9 @@ class Dialler:
 
     def open_and_close(self, rate: float, seconds: float) -> ChurnResult:
         """Opens connections at a steady rate, and closes each after its handshake. Raises RuntimeError."""
-        self._slowest, cpu, count = 0.0, time.process_time(), int(rate * seconds)
+        self._slowest_seconds, cpu, count = 0.0, time.process_time(), int(rate * seconds)
         elapsed = self._open(count, 1 / rate, keep=False)
-        return ChurnResult(count, elapsed, time.process_time() - cpu, self._slowest * 1000)
+        return ChurnResult(count, elapsed, time.process_time() - cpu, self._slowest_seconds * 1000)
 
     def _open(self, count: int, pause: float, *, keep: bool) -> float:
         began = time.monotonic()
@@ -104,7 +104,7 @@ class Dialler:
         if len(answer) <= _KIND_OFFSET or answer[_KIND_OFFSET] != FrameKind.WELCOME:
             connection.close()
             raise RuntimeError(f"a node refused a connection: {answer!r}")
-        self._slowest = max(self._slowest, time.monotonic() - began)
+        self._slowest_seconds = max(self._slowest_seconds, time.monotonic() - began)
         if keep:
             self._idle_sockets.append(connection)
         else:

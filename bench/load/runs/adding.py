@@ -68,11 +68,13 @@ def _add_calls(parts: Sequence[Calls]) -> Calls:
 def _add_series(loads: Sequence[Load], starts: Sequence[float], seconds: float) -> list[Interval]:
     """Merges the loads' time series into one-second intervals. Each input interval goes to the second that
     contains its midpoint."""
-    slots: list[list[Interval]] = [[] for _ in range(max(round(seconds), 1))]
+    parts_by_second: list[list[Interval]] = [[] for _ in range(max(round(seconds), 1))]
     for start, load in zip(starts, loads, strict=True):
         for part in load.series:
-            slots[min(math.floor(start + part.end_s - part.seconds / 2), len(slots) - 1)].append(part)
-    ends: list[float] = [*range(1, len(slots)), seconds]
+            parts_by_second[
+                min(math.floor(start + part.end_s - part.seconds / 2), len(parts_by_second) - 1)
+            ].append(part)
+    ends: list[float] = [*range(1, len(parts_by_second)), seconds]
     return [
         Interval(
             end_s=end,
@@ -81,7 +83,7 @@ def _add_series(loads: Sequence[Load], starts: Sequence[float], seconds: float) 
             errors=sum(part.errors for part in parts),
             **latency_fields(merge_histograms((part.latencies for part in parts), INTERVAL_DIGITS)),
         )
-        for second, (end, parts) in enumerate(zip(ends, slots, strict=True))
+        for second, (end, parts) in enumerate(zip(ends, parts_by_second, strict=True))
     ]
 
 

@@ -25,7 +25,7 @@ from quorate.bench.load.runs.results import Load, Shape
 
 SETTLE_SECONDS: Final = 60.0
 """How long to wait for the last events to reach all watchers."""
-_MORE_FILES: Final = 200
+_OTHER_FILES: Final = 200
 """The number of files that the process needs besides the watchers' connections."""
 
 
@@ -35,7 +35,7 @@ class Board:
 
     def __init__(self, watchers: int) -> None:
         """Raises LoadFailed if the open-file limit does not allow one connection for each watcher."""
-        ensure_open_file_limit(watchers + _MORE_FILES)
+        ensure_open_file_limit(watchers + _OTHER_FILES)
         self._received: Final = [0] * watchers
         self._watchers_by_count: Final = Counter({0: watchers})
         """Maps an event count to the number of watchers that have received exactly that many events."""

@@ -166,24 +166,24 @@ class CallerPool:
         self, pace: Pace, began: float, report: Callable[[Tick], None], scope: anyio.CancelScope
     ) -> None:
         """Reports progress once a second, handles interrupts, and cancels calls that stay unanswered."""
-        seen, step = self.seen, 1 / _CHECKS_PER_SECOND
+        tally, step = self.seen, 1 / _CHECKS_PER_SECOND
         reported_second, calls_ended, active_at = 0, 0, began
         while True:
             await anyio.sleep(max(step - (time.perf_counter() - began) % step, 0.001))
             now = time.perf_counter()
             if int(now - began) > reported_second:
                 reported_second = int(now - began)
-                report(seen.tick(now - began))
+                report(tally.tick(now - began))
             if self._is_interrupted:
                 pace.end = min(pace.end, now)
                 self._due_calls.scheduling.cancel()
-            if seen.ended > calls_ended:
-                calls_ended, active_at = seen.ended, now
+            if tally.ended > calls_ended:
+                calls_ended, active_at = tally.ended, now
             active_at = max(active_at, min(now, pace.end))
             grace = INTERRUPT_SECONDS if self._is_interrupted else GRACE_SECONDS
             if now >= min(pace.end + grace, active_at + SILENCE_SECONDS):
                 # Time spent waiting for answers that never came is not measured.
-                seen.seconds = active_at - began
+                tally.seconds = active_at - began
                 scope.cancel()
                 return
 

@@ -152,5 +152,6 @@ def _assign_names(
     }
     to_rename = measured_again | other_versions
     return {
-        one.name: f"{one.name} (run {number})" if one.name in to_rename else one.name for one in run.subjects
+        info.name: f"{info.name} (run {number})" if info.name in to_rename else info.name
+        for info in run.subjects
     }

@@ -55,8 +55,8 @@ def with_options(shapes: Sequence[Shape], options: Shape, *, default_callers: bo
     new_shapes = []
     for shape in shapes:
         changes = non_default_options(options)
-        for name, owner in _WORKLOAD_OF_OPTION.items():
-            if owner in workloads and shape.workload != owner:
+        for name, owning_workload in _WORKLOAD_OF_OPTION.items():
+            if owning_workload in workloads and shape.workload != owning_workload:
                 changes.pop(name, None)
         if default_callers and not WORKLOADS[shape.workload].fixed_callers:
             changes["callers"] = max(shape.callers, options.processes)

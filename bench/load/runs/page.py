@@ -161,7 +161,7 @@ def _render_workload(merged: MergedRuns, workload: str, workload_panels: Iterato
     definition = WORKLOADS.get(workload)
     description = f"One operation: {definition.title}. " if definition else ""
     legend = "".join(
-        f"<span>{_render_system_name(merged, one)}</span>" for one in merged.subjects_of(workload)
+        f"<span>{_render_system_name(merged, system)}</span>" for system in merged.subjects_of(workload)
     )
     return (
         f'<section id="{escape(workload)}"><h2>{escape(workload)}</h2>'

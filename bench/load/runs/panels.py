@@ -187,7 +187,10 @@ def _time_panels(merged: MergedRuns, shape: Shape, load_label: str) -> Iterator[
         if len(measurement.load.series) > 1
     ]
     failing_spans = {
-        (one.end_s - one.seconds, one.end_s) for _, series in repeats for one in series if one.errors
+        (interval.end_s - interval.seconds, interval.end_s)
+        for _, series in repeats
+        for interval in series
+        if interval.errors
     }
     about = f"{load_label}; a line for each repeat" + ("; shaded where calls failed" if failing_spans else "")
     for title, unit, value in _OVER_TIME:

@@ -206,7 +206,7 @@ class MachineInfo(msgspec.Struct, frozen=True, kw_only=True):
     def differences(self, other: MachineInfo) -> list[tuple[str, Any, Any]]:
         """Fields in which two hosts differ, with both values. The measured sync latency is ignored."""
         this_host, other_host = (
-            structs.replace(one, disk=one.disk.rpartition(", ")[0]) for one in (self, other)
+            structs.replace(host, disk=host.disk.rpartition(", ")[0]) for host in (self, other)
         )
         pairs = (
             (name, getattr(this_host, name), getattr(other_host, name)) for name in self.__struct_fields__

@@ -221,7 +221,7 @@ class Runner:
                     [] if ends_servers else servers,
                     lambda line: self._listener.on_progress(f"{step.subject.name}, {shape.workload}, {line}"),
                 )
-            if ends_servers and shape.workload != "hold-restart" and _count_ended(servers) > 1:
+            if ends_servers and shape.workload != "hold-restart" and _count_exited(servers) > 1:
                 raise ServerEnded  # The load killed only one server, so another one crashed.
             cost = costs.cost
             if cost is None and cluster.pids and not ends_servers:
@@ -397,11 +397,11 @@ def _read_lines(process: subprocess.Popen[bytes], limit_s: float, servers: Seque
 
 
 def _check_servers_alive(servers: Sequence[int]) -> None:
-    if _count_ended(servers):
+    if _count_exited(servers):
         raise ServerEnded
 
 
-def _count_ended(servers: Sequence[int]) -> int:
+def _count_exited(servers: Sequence[int]) -> int:
     ended = 0
     for pid in servers:
         try:

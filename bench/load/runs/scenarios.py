@@ -118,9 +118,9 @@ async def run_fanout(arguments: LoaderArguments, begun: OnBegin) -> Load:
                 with anyio.fail_after(fanout.SETTLE_SECONDS):
                     await nursery.start(_watch, dialer, addresses[number % len(addresses)], request, receive)
 
-        async with trio.open_nursery() as starting:
+        async with trio.open_nursery() as start_nursery:
             for first in range(_CONCURRENT_CONNECTS):
-                starting.start_soon(start_watchers, first)
+                start_nursery.start_soon(start_watchers, first)
         entries, value = client.map(name, pinned=True), b"x" * shape.value_bytes
         load = await fanout.measure(board, lambda caller: entries.put(caller, value), arguments, begun)
         nursery.cancel_scope.cancel()

@@ -159,11 +159,11 @@ async def put_all(url: str, count: int, value_bytes: int, keys: int) -> None:
     random, numbers = Random(1), iter(range(count))
 
     async with connect(url) as client, trio.open_nursery() as nursery:
-        words = client.map("words")
+        entry_map = client.map("words")
 
         async def put() -> None:
             for number in numbers:
-                await words.put(f"key-{number % keys:07}", random.randbytes(value_bytes))
+                await entry_map.put(f"key-{number % keys:07}", random.randbytes(value_bytes))
 
         for _ in range(WRITERS):
             nursery.start_soon(put)

@@ -20,9 +20,9 @@ sent and at which it ran."""
 
 
 def make_app(url: str, times: Path) -> Any:
-    """Returns a Celery application with one task, named ``note``, which records its own timing. Tasks have no
-    result, and are acknowledged after they have run. RabbitMQ uses a quorum queue and confirms each publish,
-    so that it gives the same guarantees as Quorate."""
+    """Returns a Celery application with one task, named ``record_times``, which records its own timing. Tasks
+    have no result, and are acknowledged after they have run. RabbitMQ uses a quorum queue and confirms each
+    publish, so that it gives the same guarantees as Quorate."""
     app = Celery("bench", broker=url, set_as_current=False, fixups=[])
     app.conf.update(task_acks_late=True, task_ignore_result=True, broker_connection_timeout=60)
     if url.startswith("quorate://"):
@@ -30,12 +30,12 @@ def make_app(url: str, times: Path) -> Any:
     elif url.startswith("amqp://"):
         app.conf.update(task_default_queue_type="quorum", broker_transport_options={"confirm_publish": True})
 
-    def note(sent: float) -> None:
+    def record_times(sent: float) -> None:
         file = os.open(times, os.O_WRONLY | os.O_APPEND)
         os.write(file, TIMES_RECORD.pack(sent, time.monotonic()))
         os.close(file)
 
-    app.task(name="note", shared=False)(note)
+    app.task(name="note", shared=False)(record_times)
     return app
 
 

@@ -42,11 +42,11 @@ def measure(url: str, tasks: int, directory: Path) -> Round:
     file.write_bytes(b"")
     sent = 0
 
-    def publish(note: Any, count: int) -> float:
+    def publish(task: Any, count: int) -> float:
         nonlocal sent
         start = time.monotonic()
         for _ in range(count):
-            note.delay(time.monotonic())
+            task.delay(time.monotonic())
         sent += count
         return time.monotonic() - start
 
@@ -58,18 +58,18 @@ def measure(url: str, tasks: int, directory: Path) -> Round:
         return times[-count:]
 
     with make_app(url, file) as app:
-        note = app.tasks["note"]
+        task = app.tasks["note"]
         try:
-            publish(note, WARM_UP_TASKS)
-            publish_seconds = publish(note, tasks)
+            publish(task, WARM_UP_TASKS)
+            publish_seconds = publish(task, tasks)
             command = bench_command("tasks.app", url, str(file))
             worker.start("worker", command, {**os.environ, "C_FORCE_ROOT": "1"})
             run_times = [ran for _, ran in wait_for_times(tasks + 1)]
-            publish(note, tasks)
+            publish(task, tasks)
             concurrent_times = wait_for_times(tasks)
             single_times = []
             for _ in range(SINGLE_TASKS):
-                publish(note, 1)
+                publish(task, 1)
                 single_times += wait_for_times(1)
         finally:
             worker.stop()

@@ -80,10 +80,12 @@ class Target:
 class LockTarget(Target):
     """A lock or semaphore that the other client keeps acquiring and releasing."""
 
-    def __init__(self, stage: Stage, calls: dict[str, Call], busy: Acquirer[Any], acquire_all: Call) -> None:
+    def __init__(
+        self, stage: Stage, calls: dict[str, Call], other_acquirer: Acquirer[Any], acquire_all: Call
+    ) -> None:
         super().__init__(stage)
         self.calls = calls
-        self._other_acquirer: Final = busy
+        self._other_acquirer: Final = other_acquirer
         self._acquire_all: Final = acquire_all
 
     def background_tasks(self) -> Sequence[Call]:

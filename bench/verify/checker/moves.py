@@ -223,7 +223,7 @@ def require_observed_writes(
             value_writers[0].end = end if current_end is None else min(current_end, end)
 
 
-def tighten(moves: Sequence[Move]) -> None:
+def narrow_intervals(moves: Sequence[Move]) -> None:
     """Narrows the intervals of moves whose order is known. Afterwards, no move starts before its predecessor
     starts, and no move ends after its successor ends."""
     start = 0

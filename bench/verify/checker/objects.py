@@ -9,7 +9,15 @@ from typing import Final, NamedTuple
 from quorate.bench.verify.checker.calls import Call
 from quorate.bench.verify.checker.kind import Kind
 from quorate.bench.verify.checker.kinds import KINDS, OPERATIONS
-from quorate.bench.verify.checker.moves import Model, Move, Problem, State, freeze, make_problem, tighten
+from quorate.bench.verify.checker.moves import (
+    Model,
+    Move,
+    Problem,
+    State,
+    freeze,
+    make_problem,
+    narrow_intervals,
+)
 
 STATES_MAX: Final = 16
 """The maximum number of possible states that are tracked while replaying an order for display. Further states
@@ -88,7 +96,7 @@ def build_problem(part: Part) -> Problem:
     last = {move.call: move for move in moves}.values()
     positioned = [(position, move) for move in last if (position := call_position(move.call)) is not None]
     in_order = [move for _, move in sorted(positioned, key=lambda one: (one[0], one[1].start))]
-    tighten(in_order or part.model.shown_order(moves))
+    narrow_intervals(in_order or part.model.shown_order(moves))
     return make_problem(part.model, moves)
 
 

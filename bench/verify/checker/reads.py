@@ -83,7 +83,7 @@ def check_reads(calls: Sequence[Call]) -> tuple[list[Finding], int]:
     cells: dict[tuple[str, str, str | None], _Cell] = {}
     unjudged = 0
     cleared: dict[tuple[str, str], list[_Change]] = {}
-    opaque = {(call.kind, call.name) for call in calls if _is_opaque(call)}
+    opaque = {(call.kind, call.name) for call in calls if _prevents_per_key_check(call)}
     for call in calls:
         if call.kind == "watch" or call.outcome == "fail":
             continue
@@ -112,7 +112,7 @@ def check_reads(calls: Sequence[Call]) -> tuple[list[Finding], int]:
     return findings, unjudged
 
 
-def _is_opaque(call: Call) -> bool:
+def _prevents_per_key_check(call: Call) -> bool:
     """Returns whether the call makes it impossible to check its object one key at a time."""
     kind = KINDS.get(call.kind)
     if kind is None or call.op == "clear":

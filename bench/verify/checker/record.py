@@ -87,7 +87,7 @@ class Recorder:
         returned = {"result": result}
         self._end("ok", process, returned if position is None else {**returned, "position": position})
         for grant in list(self._followed):
-            self._note_promise(grant)
+            self._update_promise(grant)
 
     def fail(self, process: str, error: object) -> None:
         """Records that the call took no effect and never will."""
@@ -103,9 +103,9 @@ class Recorder:
         """Tracks the time until which a grant is promised. Calls ``remaining`` now and after each recorded
         result, until it returns 0. ``remaining`` returns seconds on the history's clock."""
         self._followed[kind, name, token] = remaining
-        self._note_promise((kind, name, token))
+        self._update_promise((kind, name, token))
 
-    def _note_promise(self, grant: tuple[str, str, int]) -> None:
+    def _update_promise(self, grant: tuple[str, str, int]) -> None:
         left_us = int(self._followed[grant]() * 1_000_000)
         # ``remaining`` was called after the last event, so adding its result to that event's time never
         # overstates the promise.

@@ -67,18 +67,18 @@ class _Unknowns:
         for move in sorted(mays, key=lambda move: move.start):
             group = (move.call.op, freeze(move.call.args)) if move.effect.alike else move.call.line
             groups.setdefault(group, []).append(move)
-        classes: list[_MoveGroup] = []
+        move_groups: list[_MoveGroup] = []
         low = 0
         for moves in groups.values():
-            classes.append(_MoveGroup(moves, low))
+            move_groups.append(_MoveGroup(moves, low))
             low += len(moves)
-        self._eager: Final = [one for one in classes if not one.is_lazy]
-        self._lazy: Final = [one for one in classes if one.is_lazy]
+        self._eager: Final = [one for one in move_groups if not one.is_lazy]
+        self._lazy: Final = [one for one in move_groups if one.is_lazy]
         self._any: Final = [one for one in self._lazy if one.gives is None]
-        self._giving: Final[dict[object, list[_MoveGroup]]] = {}
+        self._groups_by_value: Final[dict[object, list[_MoveGroup]]] = {}
         for move_group in self._lazy:
             if move_group.gives is not None:
-                self._giving.setdefault(move_group.gives, []).append(move_group)
+                self._groups_by_value.setdefault(move_group.gives, []).append(move_group)
 
     def choices(self, illegal: Sequence[Move], used: int, before: int) -> Iterator[tuple[Move, int]]:
         """Yields the moves of unknown outcome that are worth trying, each with its bit for the set ``used``.
@@ -101,7 +101,7 @@ class _Unknowns:
         groups: list[_MoveGroup] = []
         pending = list(wanted)
         while pending:
-            for group in self._giving.get(pending.pop(), ()):
+            for group in self._groups_by_value.get(pending.pop(), ()):
                 groups.append(group)
                 if group.wants is None:
                     return self._lazy
@@ -147,19 +147,19 @@ class _EventList:
         move = self.moves[index]
         return move.rank or (move.end or 0, 0)
 
-    def lift(self, index: int) -> None:
+    def unlink(self, index: int) -> None:
         """Unlinks a move from the list, because it has been placed."""
-        following, last = self._next, self._last
+        following, previous = self._next, self._last
         for node in (2 * index, 2 * index + 1):
-            following[last[node]] = following[node]
-            last[following[node]] = last[node]
+            following[previous[node]] = following[node]
+            previous[following[node]] = previous[node]
 
     def put_back(self, index: int) -> None:
         """Restores the move that was removed last."""
-        following, last = self._next, self._last
+        following, previous = self._next, self._last
         for node in (2 * index + 1, 2 * index):
-            following[last[node]] = node
-            last[following[node]] = node
+            following[previous[node]] = node
+            previous[following[node]] = node
 
 
 class _Needs:
@@ -218,7 +218,7 @@ class Search:
         self._unknowns: Final = _Unknowns(problem.mays)
         self._needs: Final = _Needs(problem)
         self._initial: Final = problem.initial
-        self._hurries: Final = problem.hurries
+        self._prefers_unknown: Final = problem.hurries
         self._is_over: Final = is_over
         self._memory_bytes: Final = memory_bytes
         self._seen: Final[dict[tuple[int, int, State], int | list[int]]] = {}
@@ -261,7 +261,7 @@ class Search:
             self._placed.append(move)
             self._lifted.append(index)
             if index >= 0:
-                self._lines.lift(index)
+                self._lines.unlink(index)
                 self._turn += move.turn is not None
                 remaining -= 1
             frames.append(_Frame(self._options(state, used), state, low, mask, used))
@@ -292,7 +292,7 @@ class Search:
             else:
                 choices.append((move, index, states))
         before = 0 if first is None else first.end or 0
-        unknown_first = bool(illegal) and self._hurries(state)
+        unknown_first = bool(illegal) and self._prefers_unknown(state)
         if unknown_first:
             yield from self._unknown_options(illegal, used, before, state)
         for move, index, states in choices:

@@ -59,22 +59,26 @@ def majority_away(scene: Scene, system: System) -> Observations:
     """The other two members are frozen or killed for longer than the lease TTL, and then come back."""
     stop_signal = signal.Signals[scene.pick("signal", "SIGSTOP", "SIGKILL")]
     others = [address for address in system.addresses if address != scene.address]
-    patient, strict, renewals = Watches(scene), Watches(scene, _NEEDS_LEADER), Renewals(scene, _NEEDS_LEADER)
-    patient.add(scene.all)
-    strict.add(scene.all)
+    plain_watches, leader_watches, renewals = (
+        Watches(scene),
+        Watches(scene, _NEEDS_LEADER),
+        Renewals(scene, _NEEDS_LEADER),
+    )
+    plain_watches.add(scene.all)
+    leader_watches.add(scene.all)
     kept, abandoned = scene.grant(_TTL_S), scene.grant(_TTL_S)
     # This key does not use the ``kept`` lease, because etcd loses that lease in some runs.
     scene.do("Put", key=scene.key(0))
     before = scene.do("Put", key=scene.key(1), lease=abandoned).header.revision
-    strict.wait_for_revision(before)
+    leader_watches.wait_for_revision(before)
     yield "renewed before", renewals.renew([kept, abandoned])
 
     for address in others:
         system.send_signal(address, stop_signal)
     try:
-        yield "watch that requires a leader", strict.wait_for_end()
-        late = Watches(scene)
-        yield from _without_leader(scene, late, before)
+        yield "watch that requires a leader", leader_watches.wait_for_end()
+        late_watches = Watches(scene)
+        yield from _without_leader(scene, late_watches, before)
         yield "renewals that require a leader", renewals.state()
     finally:
         for address in others:
@@ -91,7 +95,7 @@ def majority_away(scene: Scene, system: System) -> Observations:
     yield "the renewed lease lives", [ttl for _, ttl in _renew(scene, kept)] == [_TTL_S]
     last = _create(scene, 2)
     scene.do("Put", key=scene.key(0))
-    for name, watches in (("watch from before", patient), ("watches begun meanwhile", late)):
+    for name, watches in (("watch from before", plain_watches), ("watches begun meanwhile", late_watches)):
         watches.wait_for_revision(last + 1)
         yield name, watches.summarize()
     system.wait()
@@ -100,10 +104,10 @@ def majority_away(scene: Scene, system: System) -> Observations:
     yield "requiring a leader afterwards", scene.verdict("Range", _NEEDS_LEADER, **scene.all)
 
 
-def _without_leader(scene: Scene, late: Watches, revision: int) -> Observations:
+def _without_leader(scene: Scene, late_watches: Watches, revision: int) -> Observations:
     read = scene.begin("Range", **scene.all)
     requests = [{**scene.all, "start_revision": start} for start in (0, revision, revision + 1)]
-    yield "new watches are confirmed", late.add(*requests, seconds=_LOCAL_TIMEOUT_S)
+    yield "new watches are confirmed", late_watches.add(*requests, seconds=_LOCAL_TIMEOUT_S)
     refused = Watches(scene, _NEEDS_LEADER)
     refused.add(scene.all, seconds=_LOCAL_TIMEOUT_S)
     yield "new watch that requires a leader", refused.state()
@@ -130,11 +134,11 @@ def leader_killed(scene: Scene, system: System) -> Observations:
     yield "renewed before", Renewals(scene).renew(leases)
     for leader in set(system.leaders()) - {scene.address}:
         system.send_signal(leader, signal.SIGKILL)
-    late = Watches(scene)
-    late.add(scene.all)
+    late_watches = Watches(scene)
+    late_watches.add(scene.all)
     yield "renewed afterwards", [_renew(scene, lease) for lease in leases]
     last = _create(scene, len(leases))
     yield "keys", scene.observe("Range", **scene.all)
-    for name, stream in (("watch from before", watches), ("watch begun meanwhile", late)):
+    for name, stream in (("watch from before", watches), ("watch begun meanwhile", late_watches)):
         stream.wait_for_revision(last)
         yield name, stream.summarize()

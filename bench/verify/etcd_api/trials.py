@@ -72,15 +72,17 @@ def run_logins(system: System, seed: int) -> Result:
 def run_outages(system: System, seed: int) -> list[Result]:
     """Runs the outage trials. They leave one member of the system dead."""
 
-    def member(*, leads: bool) -> str:
+    def find_member(*, leads: bool) -> str:
         system.wait()
         leaders = system.leaders()
         return next(address for address in system.addresses if (address in leaders) == leads)
 
     leads = Random(seed).random() < 0.5
-    away = run("majority_away", lambda scene: outage.majority_away(scene, system), member(leads=leads), seed)
+    away = run(
+        "majority_away", lambda scene: outage.majority_away(scene, system), find_member(leads=leads), seed
+    )
     away.picked["at the leader"] = leads
-    follower = member(leads=False)
+    follower = find_member(leads=False)
     return [away, run("leader_killed", lambda scene: outage.leader_killed(scene, system), follower, seed)]
 
 

@@ -89,7 +89,7 @@ class _Gauge:
         self._dump_began: int | None = None
 
     @contextmanager
-    def counting_for_a_dump(self) -> Iterator[None]:
+    def track_dump(self) -> Iterator[None]:
         self._dump_began = self.entered_bytes
         yield
         self._dump_began = None
@@ -233,7 +233,7 @@ def _dump(
     contain."""
     for number in range(dumps.repeats):
         acknowledged = writes.acknowledged.copy()
-        with gauge.counting_for_a_dump(), stalled_dump(server, f"dump-{number}", dumps.jobs) as path:
+        with gauge.track_dump(), stalled_dump(server, f"dump-{number}", dumps.jobs) as path:
             gauge.wait_for_turns(dumps.turns)
         yield path, acknowledged
         time.sleep(GAP_S)

@@ -89,10 +89,12 @@ class _Episode:
         async with under_load(self._result, url, folder, seed=seed, pause=PAUSE_S) as clients:
             active = await self._progress(clients)
             until = time.monotonic() + seconds
-            deck = random.sample(theme.faults, len(theme.faults))
-            while deck or time.monotonic() < until:
+            pending_faults = random.sample(theme.faults, len(theme.faults))
+            while pending_faults or time.monotonic() < until:
                 await trio.sleep(random.uniform(*CALM_S))
-                await self._inject(deck.pop() if deck else random.choice(theme.faults), active, folder)
+                await self._inject(
+                    pending_faults.pop() if pending_faults else random.choice(theme.faults), active, folder
+                )
                 active = await self._progress(clients)
             await trio.sleep(random.uniform(*CALM_S))
 

@@ -78,12 +78,12 @@ def lost_answers(site: Site, random: Random, active: int) -> None:
         time.sleep(random.uniform(0.05, 0.4))
         before = relay.lost_answers
 
-        def has_lost_one(before: int = before, then_end: bool = bool(remaining)) -> bool:
+        def has_lost_answer(before: int = before, then_end: bool = bool(remaining)) -> bool:
             # Repeat this on each poll, since the process may have had no connection yet.
             relay.lose_answers(then_end=then_end)
             return relay.lost_answers > before
 
-        wait_until(has_lost_one, "an answer is lost")
+        wait_until(has_lost_answer, "an answer is lost")
     time.sleep(3.0)
 
 

@@ -56,7 +56,7 @@ class Site:
         port = stack.enter_context(reserve_ports())
         settings: Mapping[str, str] = {**FAST_SETTINGS, "wal_keep_size": "512MB", "wal_level": "logical"}
         self.server = stack.enter_context(closing(Postgres(port + COUNT, settings)))
-        stack.callback(self._keep_log)
+        stack.callback(self._save_server_log)
         self._spare_port = port + COUNT + 1
         self.free_port: Final = port + COUNT + 3
         """The first of two consecutive ports that the site leaves free."""
@@ -103,7 +103,7 @@ class Site:
             self.server, self._spare_port, self.replication, is_synchronous=is_synchronous
         )
         self._stack.callback(replica.close)
-        self._stack.callback(self._keep_log)
+        self._stack.callback(self._save_server_log)
         return replica
 
     def fail_over(self, replica: Postgres) -> None:
@@ -111,7 +111,7 @@ class Site:
         lost."""
         self.server.stop(signal.SIGQUIT)
         self.replication.drop()
-        self._keep_log()
+        self._save_server_log()
         self.server.close()
         replica.promote()
         self.server, self._spare_port = replica, self.server.port
@@ -119,6 +119,6 @@ class Site:
             relay.target = replica.port
         self.replication.heal()
 
-    def _keep_log(self) -> None:
+    def _save_server_log(self) -> None:
         if self.server.log.exists():
             shutil.copy(self.server.log, self._folder / f"{self.server.folder.name}.log")

@@ -14,7 +14,7 @@ import trio
 from quorate.bench.verify.processes.client import PAUSE
 from quorate.bench.verify.processes.faults import Fault, Surroundings
 from quorate.bench.verify.processes.network import CLIENTS, Network
-from quorate.bench.verify.processes.nodes import STORE_FAILED, Cluster, ClusterFailed, a_cluster
+from quorate.bench.verify.processes.nodes import STORE_FAILED, Cluster, ClusterFailed, create_cluster
 from quorate.bench.verify.processes.runner import (
     Clients,
     InjectedFault,
@@ -26,7 +26,7 @@ from quorate.bench.verify.processes.stores import Disk, disks
 
 GROUPS: Final = 4
 WARM_SECONDS: Final = 3.0
-CALM: Final = (0.5, 3.0)
+CALM_SECONDS: Final = (0.5, 3.0)
 """The range of seconds to pause between two faults."""
 PROGRESS_SECONDS: Final = 30.0
 """How long the cluster may take to recover after the faults are healed. By then, writes must work everywhere,
@@ -106,7 +106,7 @@ class Episode:
                 nursery.start_soon(self._run_fault, first, 0.0)
                 if second is not None:
                     nursery.start_soon(self._run_fault, second, self._random.uniform(0.0, 2.0))
-            await trio.sleep(self._random.uniform(*CALM))
+            await trio.sleep(self._random.uniform(*CALM_SECONDS))
 
     async def _run_fault(self, fault: Fault, delay: float) -> None:
         seconds = min(self._random.uniform(*fault.SECONDS), self._plan.longest)
@@ -181,7 +181,7 @@ async def _play(plan: Plan, network: Network, directory: Path, outcome: Outcome)
     names = network.nodes[: plan.nodes]
     store = next((kind.STORE for kind in plan.faults if kind.STORE), None)
     async with (
-        a_cluster(network, names, directory, groups=plan.groups) as cluster,
+        create_cluster(network, names, directory, groups=plan.groups) as cluster,
         disks(store, cluster) as mounted,
     ):
         await cluster.start_all(names)

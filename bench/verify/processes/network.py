@@ -188,7 +188,7 @@ def remove_leftovers() -> None:
 
 
 @contextmanager
-def a_network(nodes: Sequence[str]) -> Iterator[Network]:
+def create_network(nodes: Sequence[str]) -> Iterator[Network]:
     """Creates a network for the named nodes, and removes it when the block exits. Raises
     :class:`CannotRun`."""
     check_host()

@@ -274,7 +274,7 @@ class Cluster:
 
 
 @asynccontextmanager
-async def a_cluster(
+async def create_cluster(
     network: Network, names: Sequence[str], directory: Path, *, groups: int
 ) -> AsyncIterator[Cluster]:
     """Yields a cluster whose nodes are not started yet. Kills all nodes when the block exits."""

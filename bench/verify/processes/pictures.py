@@ -16,7 +16,7 @@ TOP: Final = 16
 HEIGHT: Final = 84
 """The height of the curves."""
 BIN_SECONDS: Final = 0.5
-_HUES: Final = {
+_FAULT_COLOURS: Final = {
     "kill": "#d1495b",
     "kill-minority": "#b02a4a",
     "kill-all": "#7a1030",
@@ -73,7 +73,7 @@ def gaps_of(outcome: Outcome) -> list[Gap]:
 
 def colour(name: str) -> str:
     """The colour of a fault."""
-    return _HUES.get(name, "#666666")
+    return _FAULT_COLOURS.get(name, "#666666")
 
 
 def _render_band(
@@ -86,19 +86,19 @@ def _render_band(
     )
 
 
-def overview(outcomes: Sequence[Outcome]) -> str:
+def render_overview(outcomes: Sequence[Outcome]) -> str:
     """Draws the whole run as SVG: writes per second, and all faults."""
     if not outcomes:
         return ""
     begin, end = outcomes[0].begin, max(outcome.end for outcome in outcomes)
     scale = (WIDTH - LEFT) / max(end - begin, 1.0)
     parts = []
-    top = 0.0
+    max_rate = 0.0
     curves: list[list[tuple[float, float]]] = []
     for outcome in outcomes:
-        bins = _bins(outcome, "writes", max(BIN_SECONDS, 1.5 / scale))
+        bins = _compute_rates(outcome, "writes", max(BIN_SECONDS, 1.5 / scale))
         curves.append([(LEFT + (offset + outcome.begin - begin) * scale, rate) for offset, rate in bins])
-        top = max([top, *(rate for _, rate in bins)])
+        max_rate = max([max_rate, *(rate for _, rate in bins)])
     for outcome in outcomes:
         x = LEFT + (outcome.begin - begin) * scale
         width = (outcome.end - outcome.begin) * scale
@@ -114,8 +114,8 @@ def overview(outcomes: Sequence[Outcome]) -> str:
                     fault, fault_x, (fault.end - fault.begin) * scale, TOP + HEIGHT + 4, 16, opacity=0.9
                 )
             )
-    parts += [_render_area(curve, top, "#30455c", 0.85) for curve in curves]
-    parts += _render_axis(top)
+    parts += [_render_area(curve, max_rate, "#30455c", 0.85) for curve in curves]
+    parts += _render_axis(max_rate)
     step = _tick_interval((end - begin) / 60)
     minute = 0.0
     while minute * 60 <= end - begin:
@@ -133,7 +133,7 @@ def _tick_interval(length: float) -> float:
     return next((step for step in (0.5, 1, 2, 5, 10, 20, 60) if length / step <= 14), 120.0)
 
 
-def episode_picture(outcome: Outcome, gaps: Iterable[Gap]) -> str:
+def render_episode(outcome: Outcome, gaps: Iterable[Gap]) -> str:
     """Draws one episode as SVG: its read and write rates, its faults in lanes, and its gaps."""
     length = max(outcome.end - outcome.begin, 1.0)
     scale = (WIDTH - LEFT) / length
@@ -150,10 +150,12 @@ def episode_picture(outcome: Outcome, gaps: Iterable[Gap]) -> str:
                 f'<text x="{x + 2:.1f}" y="{base + 18 + 15 * lane}" style="fill:#10151b">'
                 f"{escape(fault.name)}</text>"
             )
-    reads, writes = (_bins(outcome, what, BIN_SECONDS) for what in ("reads", "writes"))
-    top = max((rate for _, rate in (*reads, *writes)), default=0.0)
+    reads, writes = (_compute_rates(outcome, what, BIN_SECONDS) for what in ("reads", "writes"))
+    max_rate = max((rate for _, rate in (*reads, *writes)), default=0.0)
     for points, fill, opacity in ((writes, "#30455c", 0.75), (reads, "#8fb3d9", 0.75)):
-        parts.append(_render_area([(LEFT + at * scale, rate) for at, rate in points], top, fill, opacity))
+        parts.append(
+            _render_area([(LEFT + at * scale, rate) for at, rate in points], max_rate, fill, opacity)
+        )
     for gap in (gap for gap in gaps if gap.whose == ALL):
         x, width = LEFT + gap.at * scale, max(gap.seconds * scale, 1.5)
         parts.append(
@@ -166,7 +168,7 @@ def episode_picture(outcome: Outcome, gaps: Iterable[Gap]) -> str:
             f'<line x1="{x:.1f}" x2="{x:.1f}" y1="{TOP}" y2="{bottom}" stroke="#1b7f4b" '
             'stroke-dasharray="4 3"/>'
         )
-    parts += _render_axis(top)
+    parts += _render_axis(max_rate)
     for second in range(0, int(length) + 1, 10):
         parts.append(f'<text x="{LEFT + second * scale:.1f}" y="{bottom + 12}">{second} s</text>')
     return f'<svg viewBox="0 0 {WIDTH} {bottom + 16}">{"".join(parts)}</svg>'
@@ -183,7 +185,7 @@ def _assign_lanes(faults: Sequence[InjectedFault]) -> list[int]:
     return lanes
 
 
-def _bins(outcome: Outcome, what: str, seconds: float) -> list[tuple[float, float]]:
+def _compute_rates(outcome: Outcome, counter_name: str, seconds: float) -> list[tuple[float, float]]:
     """Returns (seconds since the episode began, calls per second) for each time bin of length ``seconds``."""
     if not outcome.samples:
         return []
@@ -191,26 +193,26 @@ def _bins(outcome: Outcome, what: str, seconds: float) -> list[tuple[float, floa
     counts: dict[int, int] = {}
     for sample in outcome.samples:
         index = int((sample["at"] - outcome.begin) / seconds)
-        counts[index] = counts.get(index, 0) + sample[what]
+        counts[index] = counts.get(index, 0) + sample[counter_name]
     last = max(counts)
     return [(max(at * seconds, first), counts.get(at, 0) / seconds) for at in range(min(counts), last + 1)]
 
 
-def _render_area(points: Sequence[tuple[float, float]], top: float, fill: str, opacity: float) -> str:
-    if not points or not top:
+def _render_area(points: Sequence[tuple[float, float]], max_rate: float, fill: str, opacity: float) -> str:
+    if not points or not max_rate:
         return ""
     base = TOP + HEIGHT
-    line = " ".join(f"{x:.1f},{base - rate / top * HEIGHT:.1f}" for x, rate in points)
+    line = " ".join(f"{x:.1f},{base - rate / max_rate * HEIGHT:.1f}" for x, rate in points)
     return (
         f'<polygon points="{points[0][0]:.1f},{base} {line} {points[-1][0]:.1f},{base}" fill="{fill}" '
         f'fill-opacity="{opacity}"/>'
     )
 
 
-def _render_axis(top: float) -> list[str]:
+def _render_axis(max_rate: float) -> list[str]:
     base = TOP + HEIGHT
     return [
         f'<line x1="{LEFT}" x2="{WIDTH}" y1="{base}" y2="{base}" stroke="#c3cad2"/>',
-        f'<text x="{LEFT - 6}" y="{TOP + 8}" text-anchor="end">{top:,.0f}/s</text>',
+        f'<text x="{LEFT - 6}" y="{TOP + 8}" text-anchor="end">{max_rate:,.0f}/s</text>',
         f'<text x="{LEFT - 6}" y="{base}" text-anchor="end">0</text>',
     ]

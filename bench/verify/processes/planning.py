@@ -9,13 +9,13 @@ from random import Random
 from typing import Final
 
 from quorate.bench.verify.processes import faults_cluster, faults_host, faults_network
-from quorate.bench.verify.processes.episode import CALM, Plan
+from quorate.bench.verify.processes.episode import CALM_SECONDS, Plan
 from quorate.bench.verify.processes.faults import REGISTRY, Fault
 from quorate.bench.verify.processes.stores import SLOW, has_fuse
 
 __all__ = ["faults_cluster", "faults_host", "faults_network"]  # Importing them registers their faults.
 
-LOADED: Final = tuple(REGISTRY)
+FAULT_NAMES: Final = tuple(REGISTRY)
 """The names of all faults."""
 SECONDS: Final = (60.0, 110.0)
 """The shortest and longest duration of an episode's load."""
@@ -26,7 +26,7 @@ def supported_faults() -> list[str]:
     return [name for name, kind in REGISTRY.items() if kind.STORE != SLOW or has_fuse()]
 
 
-def plans(
+def generate_plans(
     seed: int,
     nodes: Sequence[int],
     faults: Sequence[type[Fault]],
@@ -50,25 +50,25 @@ def _deal(
     """Takes enough faults off the deck to fill an episode of ``seconds``. Skips faults that cannot be
     combined with the faults already taken."""
     dealt: list[type[Fault]] = []
-    last: type[Fault] | None = None
+    final_fault: type[Fault] | None = None
     store: str | None = None
     skipped: list[type[Fault]] = []
-    expected = 0.0
+    expected_seconds = 0.0
     # Limit the iterations, in case only faults that do not fit this episode are left.
     for _ in range(4 * len(faults) + 8):
-        if expected >= seconds:
+        if expected_seconds >= seconds:
             break
         if not deck:
             deck += random.sample(faults, len(faults))
         kind = deck.pop(0)
-        if (kind.STORE and store and store != kind.STORE) or (kind.IS_LAST and last):
+        if (kind.STORE and store and store != kind.STORE) or (kind.IS_LAST and final_fault):
             skipped.append(kind)
             continue
         store = store or kind.STORE
-        expected += sum(kind.SECONDS) / 2 + sum(CALM) / 2 + kind.OVERHEAD_SECONDS
+        expected_seconds += sum(kind.SECONDS) / 2 + sum(CALM_SECONDS) / 2 + kind.OVERHEAD_SECONDS
         if kind.IS_LAST:
-            last = kind
+            final_fault = kind
         else:
             dealt.append(kind)
     deck[:0] = skipped
-    return [*dealt, last] if last else dealt
+    return [*dealt, final_fault] if final_fault else dealt

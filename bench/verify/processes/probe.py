@@ -47,7 +47,7 @@ async def _write(client: Client, group: int, name: str) -> None:
     counter = client.counter(name)
     while True:
         await counter.add(1)
-        _say(["ack", group, time.monotonic()])
+        _print_json(["ack", group, time.monotonic()])
         await trio.sleep(PAUSE)
 
 
@@ -59,13 +59,13 @@ async def _poll_leaders(client: Client) -> None:
             try:
                 answer = await client.status()
                 leaders = {str(group["group"]): group["leader"] for group in answer["groups"]}
-                _say(["leaders", leaders, time.monotonic()])
+                _print_json(["leaders", leaders, time.monotonic()])
             except QuorateError:
                 pass  # No node is reachable at the moment.
         await trio.sleep(POLL_SECONDS)
 
 
-def _say(line: list[object]) -> None:
+def _print_json(line: list[object]) -> None:
     print(json.dumps(line), flush=True)
 
 
@@ -76,18 +76,18 @@ async def serve(urls: list[str]) -> None:
         async with connect(urls[0]) as first:
             names = await names_by_group(first)
         for _ in range(WRITERS):
-            nursery.start_soon(_client, urls[0], names)
+            nursery.start_soon(_run_writer, urls[0], names)
         for url in urls[1:]:
-            nursery.start_soon(_observer, url)
+            nursery.start_soon(_run_observer, url)
 
 
-async def _client(url: str, names: dict[int, str]) -> None:
+async def _run_writer(url: str, names: dict[int, str]) -> None:
     async with connect(url) as client, trio.open_nursery() as nursery:
         for group, name in names.items():
             nursery.start_soon(_write, client, group, name)
 
 
-async def _observer(url: str) -> None:
+async def _run_observer(url: str) -> None:
     async with connect(url) as client:
         await _poll_leaders(client)
 

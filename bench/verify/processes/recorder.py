@@ -40,9 +40,9 @@ class Counts:
         self.writes += 1
         now = time.monotonic()
         for name, threshold in ((ALL, GAP_SECONDS), (workload, WORKLOAD_GAP_SECONDS)):
-            before = self.written_at.get(name, now)
-            if now - before > threshold:
-                self.gaps.append((name, before, now))
+            last_write_at = self.written_at.get(name, now)
+            if now - last_write_at > threshold:
+                self.gaps.append((name, last_write_at, now))
             self.written_at[name] = now
 
     def take_report(self) -> dict[str, Any]:

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from quorate.bench.harness.pages import CSS, render_document
-from quorate.bench.verify.processes.pictures import colour, episode_picture, gaps_of, overview
+from quorate.bench.verify.processes.pictures import colour, gaps_of, render_episode, render_overview
 from quorate.bench.verify.processes.recorder import ALL, GAP_SECONDS, WORKLOAD_GAP_SECONDS
 from quorate.bench.verify.processes.runner import InjectedFault, Outcome
 from quorate.primitives.version import VERSION
@@ -54,7 +54,7 @@ def write_report(run: Run, directory: Path) -> None:
 
 def page(run: Run) -> str:
     """The report as HTML."""
-    parts = [_render_head(run), overview(run.outcomes), _render_legend(run.outcomes)]
+    parts = [_render_head(run), render_overview(run.outcomes), _render_legend(run.outcomes)]
     pair = f"<div>{_render_matrix(run.outcomes)}</div><div>{_render_gaps_by_fault(run.outcomes)}</div>"
     parts.append(f'<div class="pair">{pair}</div>')
     parts += [part(run.outcomes) for part in (_render_longest_gaps, _render_episodes, _render_verdicts)]
@@ -68,7 +68,7 @@ def _render_head(run: Run) -> str:
     samples = [sample for outcome in outcomes for sample in outcome.samples]
     seconds = outcomes[-1].end - outcomes[0].begin if outcomes else 0.0
     gaps = (gap for outcome in outcomes for gap in gaps_of(outcome) if gap.whose == ALL)
-    worst = max((gap.seconds for gap in gaps), default=0.0)
+    longest_gap = max((gap.seconds for gap in gaps), default=0.0)
     progress = [one.progress_seconds for one in outcomes if one.progress_seconds is not None]
     unknown = sum(sample["unknown"] for sample in samples)
     tiles = [
@@ -81,7 +81,7 @@ def _render_head(run: Run) -> str:
         ("writes", f"{sum(sample['writes'] for sample in samples):,}"),
         ("reads", f"{sum(sample['reads'] for sample in samples):,}"),
         ("of unknown outcome", f"{unknown:,}"),
-        ("longest gap", f"{worst:.1f} s"),
+        ("longest gap", f"{longest_gap:.1f} s"),
         ("slowest progress", f"{max(progress, default=0.0):.1f} s"),
     ]
     tiles_html = "".join(f"<div><b>{value}</b><span>{name}</span></div>" for name, value in tiles)
@@ -137,16 +137,18 @@ def _render_cell(counts: Counter[str]) -> str:
 
 def _render_gaps_by_fault(outcomes: Sequence[Outcome]) -> str:
     gap_seconds: dict[tuple[str, bool], list[float]] = defaultdict(list)
-    times: Counter[str] = Counter()
+    fault_counts: Counter[str] = Counter()
     for outcome in outcomes:
-        times.update(one.name for one in outcome.faults)
+        fault_counts.update(one.name for one in outcome.faults)
         for gap in gaps_of(outcome):
             # If two faults overlap a gap, either may be the cause. So count only gaps with exactly one fault.
             if len(gap.faults) == 1:
                 gap_seconds[gap.faults[0].name, gap.whose == ALL].append(gap.seconds)
     rows = []
-    for name in sorted(times):
-        cells = f'<th><i style="background:{colour(name)}"></i>{escape(name)}</th><td>{times[name]}</td>'
+    for name in sorted(fault_counts):
+        cells = (
+            f'<th><i style="background:{colour(name)}"></i>{escape(name)}</th><td>{fault_counts[name]}</td>'
+        )
         for is_all in (True, False):
             gaps = sorted(gap_seconds[name, is_all])
             cells += f"<td>{len(gaps)}</td><td>{_format_median(gaps)}</td><td>{_format_longest(gaps)}</td>"
@@ -202,7 +204,7 @@ def _render_episodes(outcomes: Sequence[Outcome]) -> str:
         parts.append(
             f'<section id="e{outcome.number}"><h3>{outcome.number} · {outcome.nodes} nodes · seed '
             f'{escape(outcome.seed)} <em class="{state}">{escape(summary[:400])}</em></h3>{kept}'
-            f"{episode_picture(outcome, gaps_of(outcome))}"
+            f"{render_episode(outcome, gaps_of(outcome))}"
             + (f"<ul>{notes}</ul>" if notes else "")
             + "</section>"
         )

@@ -19,7 +19,7 @@ from quorate.bench.verify.processes.nodes import Cluster, ClusterFailed
 SMALL: Final = "small"
 SLOW: Final = "slow"
 SMALL_MEBIBYTES: Final = 192
-FILLER: Final = ".filler"
+FILLER_FILE: Final = ".filler"
 
 
 def has_fuse() -> bool:
@@ -39,7 +39,7 @@ class Disk:
     def fill(self) -> None:
         """Fills the disk."""
         block = bytes(1 << 20)
-        with (self._mount / FILLER).open("wb", buffering=0) as file:
+        with (self._mount / FILLER_FILE).open("wb", buffering=0) as file:
             try:
                 while len(block) > 1:
                     if file.write(block) < len(block):
@@ -49,7 +49,7 @@ class Disk:
 
     def free(self) -> None:
         """Frees the space that ``fill`` took."""
-        (self._mount / FILLER).unlink()
+        (self._mount / FILLER_FILE).unlink()
 
     async def send_command(self, line: str) -> None:
         """Sends a command to the file system, see ``slowfs``."""
@@ -93,7 +93,7 @@ async def disks(kind: str | None, cluster: Cluster) -> AsyncIterator[dict[str, D
             finally:
                 await cluster.end()
                 if kind == SMALL:
-                    await trio.to_thread.run_sync(_save, cluster)
+                    await trio.to_thread.run_sync(_save_node_data, cluster)
                 _unmount(mounts)
                 nursery.cancel_scope.cancel()
     finally:
@@ -111,7 +111,7 @@ async def _mount_slow_disk(cluster: Cluster, name: str, mount: Path, nursery: tr
     raise ClusterFailed(f"no file system with slow syncs: {log.read_text()}")
 
 
-def _save(cluster: Cluster) -> None:
+def _save_node_data(cluster: Cluster) -> None:
     """Copies each node's data to the cluster's directory, before its disk is unmounted."""
     for name, node in cluster.nodes.items():
         if node.data.exists():

@@ -122,8 +122,8 @@ class _Store(SimStore):
 
     __slots__ = ("_platform",)
 
-    def __init__(self, platform: SimPlatform, disk: Disk, wrote: Callable[[SimBatch], None]) -> None:
-        super().__init__(disk, wrote)
+    def __init__(self, platform: SimPlatform, disk: Disk, on_write: Callable[[SimBatch], None]) -> None:
+        super().__init__(disk, on_write)
         self._platform: Final = platform
 
     def write(self, batch: Batch) -> bool:
@@ -156,7 +156,7 @@ class SimPlatform:
         self._disk: Final = disk
         self._record: Final = record
         self._clock: Final = SpinGuardClock(heap, clock, host.name)
-        self._wrote: Final = wrote
+        self._on_write: Final = wrote
         self._sync_ms: Final = sync_ms
 
     def require_alive(self) -> None:
@@ -197,7 +197,7 @@ class SimPlatform:
         disk, space = self._disk, None
         if disk.size_bytes:
             space = DiskSpace(config.data, measure=lambda _: (disk.free_bytes, disk.size_bytes))
-        yield NodeStore(self._record, _Store(self, disk, self._wrote), self._start_syncer, space)
+        yield NodeStore(self._record, _Store(self, disk, self._on_write), self._start_syncer, space)
 
     def _start_syncer(self, loop: EventLoop, synced: SyncDone, failed: SyncFailed) -> _Syncer:
         self.syncer = _Syncer(
@@ -267,7 +267,9 @@ def _is_death(error: BaseException) -> bool:
     return isinstance(error, ProcessDead | trio.Cancelled)
 
 
-def config_of(node: NodeId, count: int, *, groups: int, replicas: int, engine: EngineSettings) -> NodeConfig:
+def config_of(
+    node: NodeId, node_count: int, *, groups: int, replicas: int, engine: EngineSettings
+) -> NodeConfig:
     """The configuration of a node."""
     name = f"n{node}"
     return NodeConfig(
@@ -276,7 +278,7 @@ def config_of(node: NodeId, count: int, *, groups: int, replicas: int, engine: E
         listen=(name, CLIENT_PORT),
         peer=(name, PEER_PORT),
         advertise=(name, CLIENT_PORT),
-        cluster={f"n{number}": (f"n{number}", PEER_PORT) for number in range(1, count + 1)},
+        cluster={f"n{number}": (f"n{number}", PEER_PORT) for number in range(1, node_count + 1)},
         groups=groups,
         replicas=replicas,
         clients_max=1000,

@@ -92,15 +92,15 @@ class StreamCluster(Target):
         kept, count = self.disks[node].crash(self._crash_random)
         how = "with its host" if silently else "alone"
         self.trace(f"n{node}", f"dies {how}, {kept} of {count} unsynced batches survive")
-        self.heap.after(STOP_MS, partial(self._expect_end, boot))
+        self.heap.after(STOP_MS, partial(self._check_boot_ended, boot))
 
     def stop(self, node: NodeId) -> None:
         """Asks a node to stop, as an operator does."""
         boot = self.up[node]
         boot.stop()
-        self.heap.after(STOP_MS, partial(self._expect_end, boot))
+        self.heap.after(STOP_MS, partial(self._check_boot_ended, boot))
 
-    def _expect_end(self, boot: Boot) -> None:
+    def _check_boot_ended(self, boot: Boot) -> None:
         if not boot.has_ended:
             raise InvariantViolation(f"{boot.name} still runs {STOP_MS} ms after it was stopped or killed")
 

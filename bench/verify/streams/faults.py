@@ -31,7 +31,7 @@ def _reset(cluster: StreamCluster, details: Details) -> Course:
     yield from ()
 
 
-def _lose(cluster: StreamCluster, details: Details) -> Course:
+def _silence(cluster: StreamCluster, details: Details) -> Course:
     """Makes a connection drop all data silently. Half of the time, both ends get a reset later. Otherwise
     they must detect the loss themselves."""
     notify = cluster.internet.lose(details["pick"])
@@ -61,7 +61,7 @@ def _stop(cluster: StreamCluster, details: Details) -> Course:
 DEFINITIONS: Final = {
     **{name: kind for name, kind in OF_THE_WORLD.items() if name not in _UNSUPPORTED},
     "reset": Kind(draw_pick, _reset),
-    "silence": Kind(_draw_silence, _lose),
+    "silence": Kind(_draw_silence, _silence),
     "refuse_dials": Kind(draw_node, _refuse_dials),
     "stop": Kind(draw_node, _stop),
 }

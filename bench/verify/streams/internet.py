@@ -142,16 +142,16 @@ class Internet:
         self.random: Final = random
         self._routes: Final[dict[tuple[str, str], Route]] = {}
         self._hosts: Final[dict[str, Host]] = {}
-        self._silent: Final[set[str]] = set()
+        self._dead_hosts: Final[set[str]] = set()
         """Names of dead hosts: connecting to them gets no answer at all."""
-        self._refusing: Final[dict[str, int]] = {}
+        self._refusal_counts: Final[dict[str, int]] = {}
         self._pairs: Final[list[tuple[SimSocket, SimSocket]]] = []
         self._connection_count = 0
 
     def host(self, name: str) -> Host:
         """Creates and returns the host for a process that is starting. Replaces any previous host with the
         same name."""
-        self._silent.discard(name)
+        self._dead_hosts.discard(name)
         self._hosts[name] = Host(self, name)
         return self._hosts[name]
 
@@ -159,7 +159,7 @@ class Internet:
         """Kills the process on ``host``. With ``silently``, the whole host dies and stops answering."""
         host.die(silently=silently)
         if silently:
-            self._silent.add(host.name)
+            self._dead_hosts.add(host.name)
 
     def delay_ms(self) -> int:
         """The delay of a packet, including retransmissions."""
@@ -190,7 +190,7 @@ class Internet:
     def refuse(self, name: str, delta: int) -> None:
         """Makes the host ``name`` refuse connections if ``delta`` is 1. A ``delta`` of -1 undoes one such
         call."""
-        self._refusing[name] = self._refusing.get(name, 0) + delta
+        self._refusal_counts[name] = self._refusal_counts.get(name, 0) + delta
 
     def reset(self, pick: int, name: str | None = None) -> None:
         """Resets a connection at both ends. ``pick`` is an index into the open connections, taken modulo
@@ -198,13 +198,13 @@ class Internet:
         pair = self._pick_connection(pick, name)
         if pair is not None:
             self.trace("fault", f"resets {pair[0].name}")
-            self._break(pair)
+            self._reset_both_ends(pair)
 
     def disconnect(self, name: str) -> None:
         """Breaks all connections of a host."""
         for pair in list(self._open_pairs()):
             if name in (pair[0].route.source, pair[0].route.target):
-                self._break(pair)
+                self._reset_both_ends(pair)
 
     def lose(self, pick: int) -> Callable[[], None] | None:
         """Makes the connection chosen by ``pick`` drop all data, without notifying either end. Returns a
@@ -215,7 +215,7 @@ class Internet:
         self.trace("fault", f"silences {pair[0].name}")
         for socket in pair:
             socket.lose()
-        return partial(self._break, pair)
+        return partial(self._reset_both_ends, pair)
 
     def _pick_connection(self, pick: int, name: str | None = None) -> tuple[SimSocket, SimSocket] | None:
         pairs = [
@@ -225,7 +225,7 @@ class Internet:
         ]
         return pairs[pick % len(pairs)] if pairs else None
 
-    def _break(self, pair: tuple[SimSocket, SimSocket]) -> None:
+    def _reset_both_ends(self, pair: tuple[SimSocket, SimSocket]) -> None:
         for socket in pair:
             socket.reset()
 
@@ -238,7 +238,7 @@ class Internet:
         route = self._routes.get((source, target))
         if route is None:
             route = self._routes[source, target] = Route(
-                source, target, self.heap, self.trace, delay_ms=self.delay_ms, silent=self._silent
+                source, target, self.heap, self.trace, delay_ms=self.delay_ms, silent=self._dead_hosts
             )
         return route
 
@@ -253,7 +253,7 @@ class Internet:
             raise OSError(errno.ENETDOWN, os.strerror(errno.ENETDOWN))
         target = self._hosts.get(name)
         listener = target.listeners.get(port) if target is not None else None
-        if target is None or listener is None or self._refusing.get(name, 0) > 0:
+        if target is None or listener is None or self._refusal_counts.get(name, 0) > 0:
             self.trace("net", f"{source.name} is refused by {name}:{port}")
             await self._deliver_packet(back, source.name)
             raise ConnectionRefusedError(errno.ECONNREFUSED, os.strerror(errno.ECONNREFUSED))
@@ -304,6 +304,6 @@ class Internet:
         wait_ms = route.delay_ms()
         while True:
             await trio.sleep(wait_ms / 1000)
-            if not route.cuts and name not in self._silent:
+            if not route.cuts and name not in self._dead_hosts:
                 return
             wait_ms = SYN_RETRY_MS

@@ -65,7 +65,7 @@ class SimPoller:
 
     def wake(self) -> None:
         self._woken = True
-        self._wake()
+        self._resume_waiter()
 
     def run_sync_soon(self, call: Callable[..., object], *args: Any) -> None:
         self._calls.append((call, args))
@@ -83,9 +83,9 @@ class SimPoller:
 
     def _on_readable(self) -> None:
         if not self._waits_for_wake:
-            self._wake()
+            self._resume_waiter()
 
-    def _wake(self) -> None:
+    def _resume_waiter(self) -> None:
         if self._waiter is not None:
             task, self._waiter = self._waiter, None
             trio.lowlevel.reschedule(task)

@@ -76,11 +76,11 @@ class TrioHeap(Heap):
     """An event heap like the one in ``quorate.bench.verify.world``, but driven by trio's mock clock. That
     clock jumps forward whenever all tasks are waiting. :meth:`run` runs the events."""
 
-    __slots__ = ("_alarm", "clock")
+    __slots__ = ("_sleep_scope", "clock")
 
     def __init__(self) -> None:
         self.clock: Final = MockClock(autojump_threshold=0)
-        self._alarm: trio.CancelScope | None = None
+        self._sleep_scope: trio.CancelScope | None = None
         super().__init__()
 
     @property
@@ -94,14 +94,14 @@ class TrioHeap(Heap):
 
     def at(self, when_ms: int, action: Callable[[], None]) -> None:
         super().at(when_ms, action)
-        if self._alarm is not None:
-            self._alarm.deadline = min(self._alarm.deadline, max(when_ms, self.now_ms) / 1000)
+        if self._sleep_scope is not None:
+            self._sleep_scope.deadline = min(self._sleep_scope.deadline, max(when_ms, self.now_ms) / 1000)
 
     async def run(self) -> None:
         """Runs each event when it is due, until cancelled."""
         while True:
             self.run_until(self.now_ms)
             due = self._events[0][0] / 1000 if self._events else float("inf")
-            with trio.CancelScope(deadline=due) as self._alarm:
+            with trio.CancelScope(deadline=due) as self._sleep_scope:
                 await trio.sleep_forever()
-            self._alarm = None
+            self._sleep_scope = None

@@ -143,7 +143,7 @@ class SimSocket:
         if self.descriptor < 0:
             return
         descriptor, self.descriptor = self.descriptor, -1
-        if self._arrived or self._peer_sends:
+        if self._arrived or self._has_incoming_data:
             self._send(Kind.RESET)
         elif not self._shut:
             self._send(Kind.FIN)
@@ -208,7 +208,7 @@ class SimSocket:
         return self._unread < self._shape.room_bytes or self._shut or self._error is not None
 
     @property
-    def _peer_sends(self) -> bool:
+    def _has_incoming_data(self) -> bool:
         """Whether data from the other end is still in flight to this end."""
         return any(kind is Kind.DATA for _, kind, _ in self.other._in_flight)
 
@@ -238,7 +238,7 @@ class SimSocket:
         if (level, option) not in _OPTIONS:
             raise _oserror(errno.ENOPROTOOPT)
         self._options[level, option] = value
-        self._probe()
+        self._schedule_keepalive_reset()
 
     # --- For the network ------------------------------------------------------------------------------
 
@@ -261,15 +261,15 @@ class SimSocket:
         descriptor, self.descriptor = self.descriptor, -1
         self._wake()
         self._release(descriptor)
-        self.other._probe()
+        self.other._schedule_keepalive_reset()
 
     def lose(self) -> None:
         """Silently drops all data that this end has in flight or sends from now on."""
         self._lost = True
         self._in_flight.clear()
-        self.other._probe()
+        self.other._schedule_keepalive_reset()
 
-    def _probe(self) -> None:
+    def _schedule_keepalive_reset(self) -> None:
         """Simulates TCP keepalives. If they are on and the other end is unreachable, schedules a reset for
         the time when the probes would time out."""
         if (self.other._lost or self.other._vanished) and self._options.get((SOL_SOCKET, SO_KEEPALIVE)):

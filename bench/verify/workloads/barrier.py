@@ -95,9 +95,11 @@ class BarrierWorkload(Workload):
         self._working.pop(round.token, None)
         others = [other for _, other in self._working.values()]
         if await attempt(runtime, 10_000, lambda: _leave(round)):
-            late = [other for other in others if other.token in self._working and other.state in HELD]
-            if late:
-                raise HistoryViolation(f"{self.name}: {round} ended, but {late} still work")
+            still_working = [
+                other for other in others if other.token in self._working and other.state in HELD
+            ]
+            if still_working:
+                raise HistoryViolation(f"{self.name}: {round} ended, but {still_working} still work")
 
 
 async def _leave(round: Round) -> bool:

@@ -30,7 +30,7 @@ class CounterMapWorkload(Workload):
 
     def __init__(self, name: str = "counts", *, keys: int = 3) -> None:
         super().__init__(name)
-        self._counted = {f"counted {number}": History() for number in range(keys)}
+        self._histories_by_key = {f"counted {number}": History() for number in range(keys)}
         self._changed = [f"changed {number}" for number in range(keys)]
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
@@ -38,8 +38,8 @@ class CounterMapWorkload(Workload):
         if runtime.random.randrange(2):
             await attempt(runtime, runtime.random.choice(LIMITS_MS), self._pick_call(numbers, runtime))
             return
-        key = runtime.random.choice(list(self._counted))
-        history = self._counted[key]
+        key = runtime.random.choice(list(self._histories_by_key))
+        history = self._histories_by_key[key]
         if runtime.random.randrange(4):
             operation = history.begin(runtime, f"increment {key}", writes=True)
             limit_ms = runtime.random.choice(LIMITS_MS)
@@ -77,5 +77,5 @@ class CounterMapWorkload(Workload):
         size, total = await numbers.size(), await numbers.total()
         if (size, total) != (len(counts), sum(counts.values())):
             raise HistoryViolation(f"{self.name}: size {size} and total {total}, but it has {counts}")
-        for key, history in self._counted.items():
+        for key, history in self._histories_by_key.items():
             check_increments(f"{self.name}, {key}", history.operations, counts.get(key, 0))

@@ -33,8 +33,8 @@ from quorate.router.client.openers import Openers
 FACES: Final = 11
 DELAYS_MS: Final = (1, 3, 10, 50, 300, 1500)
 """The delays of timers. The short ones are often cancelled just as they become due."""
-CRATES: Final = 3
-CRATE_BYTES: Final = 360_000
+LARGE_ROW_COUNT: Final = 3
+LARGE_ROW_BYTES: Final = 360_000
 """The size of one large row. Together the rows exceed 1 MiB, so the log stores their effects in several
 parts."""
 LOAD_TURNS: Final = 800
@@ -59,9 +59,9 @@ def draw() -> int:
     return Runs.total * 2_654_435_761 % (1 << 32)
 
 
-def crate(number: int) -> bytes:
+def make_large_row(number: int) -> bytes:
     """Returns the content of a large row."""
-    return number.to_bytes(4, "big") * (CRATE_BYTES // 4)
+    return number.to_bytes(4, "big") * (LARGE_ROW_BYTES // 4)
 
 
 class Line(NamedTuple):
@@ -165,14 +165,14 @@ class Dice(StateMachine, version=1):
     def load(self, call: int) -> list[Any]:
         """Writes large rows."""
         number = draw()
-        self.crates.update(dict.fromkeys(range(CRATES), crate(number)))
+        self.crates.update(dict.fromkeys(range(LARGE_ROW_COUNT), make_large_row(number)))
         return self._append(number, "load", call)
 
     @command
     def unload(self, call: int) -> list[Any]:
         """Removes the large rows. Records the number stored in each row whose content is intact."""
         rows = [self.crates.pop(key) for key in list(self.crates)]
-        seen = [number for row in rows if row == crate(number := int.from_bytes(row[:4], "big"))]
+        seen = [number for row in rows if row == make_large_row(number := int.from_bytes(row[:4], "big"))]
         return self._append(draw(), "unload", call, seen)
 
     @command
@@ -278,15 +278,15 @@ class Replay:
         self.dead.add(line.subject)
 
     def _load(self, line: Line) -> None:
-        self._crates = [line.number] * CRATES
+        self._crates = [line.number] * LARGE_ROW_COUNT
 
     def _unload(self, line: Line) -> None:
         _require(line.seen == self._crates, f"did not find the large rows {self._crates}", line)
         self._crates = []
 
 
-def _require(holds: bool, problem: str, subject: object) -> None:
-    if not holds:
+def _require(condition: bool, problem: str, subject: object) -> None:
+    if not condition:
         raise HistoryViolation(f"dice: {subject} {problem}")
 
 
@@ -304,14 +304,14 @@ class DiceWorkload(Workload):
         self._history: Final = History()
         self._ids: Final = count(1)
         self._answers: Final[list[Line]] = []
-        self._void: Final[list[int]] = []
+        self._void_call_ids: Final[list[int]] = []
         """The calls whose errors say that they had no effect."""
         self._sightings: Final[set[tuple[int, int]]] = set()
         """The (position, number) pairs of the lines that clients have observed, in events and in the answers
         to read-only calls."""
         self._sessions: Final[dict[Openers, set[int]]] = {}
         """For each client, the sessions that took a hold."""
-        self._ending: Final[set[int]] = set()
+        self._dead_clients_sessions: Final[set[int]] = set()
         """The sessions of clients that died."""
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
@@ -349,7 +349,7 @@ class DiceWorkload(Workload):
             operation, runtime, send, lambda one: one[0], runtime.random.choice(LIMITS_MS)
         )
         if operation.is_void:
-            self._void.append(call)
+            self._void_call_ids.append(call)
         elif answer is not None and not writes:
             self._sightings.add((answer[0], answer[1]))
         elif answer is not None:
@@ -371,7 +371,7 @@ class DiceWorkload(Workload):
                     self.counts["events"] += 1
 
     def on_client_died(self, client: Openers) -> None:
-        self._ending.update(self._sessions.pop(client, ()))
+        self._dead_clients_sessions.update(self._sessions.pop(client, ()))
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:
         """Waits until all timers have fired and the holds of all ended sessions are released. Then checks the
@@ -383,7 +383,9 @@ class DiceWorkload(Workload):
             while page := await machine.ask("page", len(replay.lines) + 1):
                 for line in page:
                     replay.follow(Line(*line))
-            is_settled = not replay.timers and replay.holders.keys().isdisjoint(replay.dead | self._ending)
+            is_settled = not replay.timers and replay.holders.keys().isdisjoint(
+                replay.dead | self._dead_clients_sessions
+            )
             if is_settled and len(self._answers) > answered:
                 break
             await runtime.sleep_ms(WAIT_MS)
@@ -397,7 +399,7 @@ class DiceWorkload(Workload):
         for line in self._answers:
             counted = replay.calls.get(line.subject)
             _require(counted == line, f"was acknowledged, but its call counts as {counted}", line)
-        for call in self._void:
+        for call in self._void_call_ids:
             _require(call not in replay.calls, "counts, but its error denied that", replay.calls.get(call))
         for position, number in sorted(self._sightings):
             _require(replay.number_at(position) == number, "was seen, but never counted", (position, number))

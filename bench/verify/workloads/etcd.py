@@ -35,9 +35,9 @@ from quorate.primitives.types.etcd.wire import Refusal
 from quorate.router.client.openers import Openers
 
 KEYS: Final = (b"a", b"b", b"c", b"d")
-MANY: Final = 12
+BULK_ENTRIES: Final = 12
 """The number of entries that one transaction sets or removes together."""
-KEPT: Final = 300
+KEPT_REVISIONS: Final = 300
 """The approximate number of revisions that a compaction keeps."""
 
 
@@ -58,39 +58,39 @@ class EtcdWorkload(Workload):
         """The transactions that were answered, with their results."""
         self._listings: dict[int, tuple[EtcdEntry, ...]] = {}
         """The entries that a listing returned, by revision."""
-        self._compacted = 0
+        self._compacted_revision = 0
         """The latest revision that a caller asked to compact."""
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
         entries, roll = client.etcd(self.name), runtime.random.randrange(20)
         if roll < 11:
-            await self._exchange(entries, runtime)
+            await self._update_two_entries(entries, runtime)
         elif roll < 13:
             value = self._next_value()
-            filled = [EtcdPut(b"many/%02d" % number, value) for number in range(MANY)]
-            await self._transact(entries, runtime, EtcdTransaction((), tuple(filled)))
+            puts = [EtcdPut(b"many/%02d" % number, value) for number in range(BULK_ENTRIES)]
+            await self._transact(entries, runtime, EtcdTransaction((), tuple(puts)))
         elif roll < 15:
             steps = (EtcdDelete(b"many/", b"many0", EtcdFlag.PREVIOUS), EtcdRange(b"\0", b"\0"))
             await self._transact(entries, runtime, EtcdTransaction((), steps))
-        elif roll < 19 or len(self._answered) < KEPT:
+        elif roll < 19 or len(self._answered) < KEPT_REVISIONS:
             await attempt(runtime, None, lambda: self._list_past_revision(entries, runtime))
         else:
-            revision = self._answered[-KEPT][1].revision
+            revision = self._answered[-KEPT_REVISIONS][1].revision
             await attempt(runtime, None, lambda: self._compact(entries, revision))
 
     def _next_value(self) -> bytes:
         self._value += 1
         return b"%d" % self._value
 
-    async def _exchange(self, entries: Etcd, runtime: Runtime) -> None:
+    async def _update_two_entries(self, entries: Etcd, runtime: Runtime) -> None:
         """Reads two entries, and then changes both unless another caller has changed either in between."""
         first_key, second_key = runtime.random.sample(KEYS, 2)
-        seen = await self._transact(
+        read_result = await self._transact(
             entries, runtime, EtcdTransaction((), (EtcdRange(first_key), EtcdRange(second_key)))
         )
-        if seen is None:
+        if read_result is None:
             return
-        revisions = [page.entries[0].mod_revision if page.entries else 0 for page in seen.results]
+        revisions = [page.entries[0].mod_revision if page.entries else 0 for page in read_result.results]
         checks = tuple(
             [
                 EtcdCheck(key, EtcdTarget.MOD, EtcdRelation.EQUAL, revision)
@@ -98,8 +98,10 @@ class EtcdWorkload(Workload):
             ]
         )
         put = EtcdPut(first_key, self._next_value(), flags=EtcdFlag.PREVIOUS)
-        other = runtime.random.choice((EtcdPut(second_key, self._next_value()), EtcdDelete(second_key)))
-        transaction = EtcdTransaction(checks, (put, other), (EtcdRange(b"a", b"e"),))
+        second_write = runtime.random.choice(
+            (EtcdPut(second_key, self._next_value()), EtcdDelete(second_key))
+        )
+        transaction = EtcdTransaction(checks, (put, second_write), (EtcdRange(b"a", b"e"),))
         await self._transact(entries, runtime, transaction)
 
     async def _transact(
@@ -121,11 +123,11 @@ class EtcdWorkload(Workload):
         """Lists the entries at an earlier revision."""
         if not self._answered:
             return
-        revision = runtime.random.choice(self._answered[-2 * KEPT :])[1].revision
+        revision = runtime.random.choice(self._answered[-2 * KEPT_REVISIONS :])[1].revision
         try:
             listing = tuple([entry async for entry in entries.range(revision=revision)])
         except Compacted as error:
-            if revision >= self._compacted:
+            if revision >= self._compacted_revision:
                 raise HistoryViolation(f"{self.name}: revision {revision} is gone: {error}") from error
             return
         if self._listings.setdefault(revision, listing) != listing:
@@ -134,7 +136,7 @@ class EtcdWorkload(Workload):
             )
 
     async def _compact(self, entries: Etcd, revision: int) -> None:
-        self._compacted = max(self._compacted, revision)
+        self._compacted_revision = max(self._compacted_revision, revision)
         with suppress(Compacted):  # Another caller compacted first, or this request is a retry.
             await entries.compact(revision)
 
@@ -144,8 +146,8 @@ class EtcdWorkload(Workload):
         entries = client.etcd(self.name)
         last = await entries.put("end", "")
         oldest = (await entries.history()).oldest
-        if oldest > self._compacted:
-            raise HistoryViolation(f"{self.name}: is compacted to {oldest}, not {self._compacted}")
+        if oldest > self._compacted_revision:
+            raise HistoryViolation(f"{self.name}: is compacted to {oldest}, not {self._compacted_revision}")
         first = oldest or 1
         states = {first: {entry.key: entry async for entry in entries.range(revision=first)}}
         async with entries.watch(revision=first) as events:
@@ -252,14 +254,14 @@ class EtcdLeaseWorkload(Workload):
     async def call(self, client: Openers, runtime: Runtime) -> None:
         entries, roll = client.etcd(self.name), runtime.random.randrange(10)
         self._call_count += 1
-        prefix, count = b"%d/" % self._call_count, runtime.random.choice((1, 3, MANY))
+        prefix, count = b"%d/" % self._call_count, runtime.random.choice((1, 3, BULK_ENTRIES))
 
         async def use() -> None:
             begun_ms = runtime.now_ms()
             lease = await entries.grant(self.TTL_S)
-            filled = [EtcdPut(prefix + b"%d" % number, b"%d" % lease, lease) for number in range(count)]
+            puts = [EtcdPut(prefix + b"%d" % number, b"%d" % lease, lease) for number in range(count)]
             try:
-                await entries.transact([], filled)
+                await entries.transact([], puts)
             except CommandRefused as refused:
                 if str(refused) == Refusal.LEASE_NOT_FOUND and _may_have_ended(begun_ms):
                     return

@@ -53,7 +53,7 @@ class FencingWorkload(Workload):
         """The number of transactions with each outcome: ``written`` or ``refused``."""
         self._refused_values: Final[set[str]] = set()
         self._read_values: Final[set[str | None]] = set()
-        self._overwritten: Final[list[str]] = []
+        self._lost_updates: Final[list[str]] = []
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
         guard = runtime.random.choice(self._open_guards(client))
@@ -67,8 +67,8 @@ class FencingWorkload(Workload):
     async def finish(self, client: Openers, runtime: Runtime) -> None:
         for guard in self._open_guards(client):
             self._read_values.add(await guard.data.get(guard.key))
-        if self._overwritten:
-            raise HistoryViolation(f"{self.name}: holders replaced values unread: {self._overwritten}")
+        if self._lost_updates:
+            raise HistoryViolation(f"{self.name}: holders replaced values unread: {self._lost_updates}")
         if stored := self._refused_values & self._read_values:
             raise HistoryViolation(f"{self.name}: refused writes took effect: {sorted(stored)}")
 
@@ -110,7 +110,7 @@ class FencingWorkload(Workload):
                 self._refused_values.add(new)
                 return False
             if overwritten != old:
-                self._overwritten.append(overwritten)
+                self._lost_updates.append(overwritten)
             return True
 
         is_written = await self._record(client, guard, "check", [grant.token], write)

@@ -30,7 +30,7 @@ class GroupWorkload(LockWorkload):
         super().__init__(name)
         self._sent = 0
         self._joined = 0
-        self._handled: dict[int, set[object]] = {}
+        self._repliers: dict[int, set[object]] = {}
         """For each message number, the ids of the members that replied, whether or not the sender got the
         reply."""
         self._acknowledged: set[int] = set()
@@ -84,7 +84,7 @@ class GroupWorkload(LockWorkload):
             raise HistoryViolation(f"{self.name}: {id} receives {number} after it was acknowledged")
         if runtime.random.randrange(8) == 0:
             return  # Leaves the message to another member.
-        self._handled.setdefault(number, set()).add(id)
+        self._repliers.setdefault(number, set()).add(id)
         if await attempt(runtime, None, lambda: membership.acknowledge(message, -number)):
             if number in self._acknowledged:
                 raise HistoryViolation(f"{self.name}: {number} is acknowledged twice")
@@ -105,7 +105,7 @@ class GroupWorkload(LockWorkload):
         )
         if reply is None:
             return
-        if reply.value != -number or reply.id not in self._handled.get(number, ()):
+        if reply.value != -number or reply.id not in self._repliers.get(number, ()):
             raise HistoryViolation(f"{self.name}: {number} has the reply {reply}, which no member gave")
         if id is not None and reply.id != id:
             raise HistoryViolation(f"{self.name}: {reply.id} acknowledges {number}, which was sent to {id}")

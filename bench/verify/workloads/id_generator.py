@@ -10,7 +10,7 @@ from quorate.bench.verify.workloads.workload import LIMITS_MS, Workload
 from quorate.primitives.types.id_generator.handle import IdGenerator
 from quorate.router.client.openers import Openers
 
-BLOCK: Final = 4
+BLOCK_SIZE: Final = 4
 
 
 class IdGeneratorWorkload(Workload):
@@ -26,13 +26,15 @@ class IdGeneratorWorkload(Workload):
         self._handles: Final[dict[int, tuple[Openers, IdGenerator]]] = {}
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
-        _, ids = self._handles.setdefault(id(client), (client, client.id_generator(self.name, block=BLOCK)))
+        _, ids = self._handles.setdefault(
+            id(client), (client, client.id_generator(self.name, block=BLOCK_SIZE))
+        )
         limit_ms = runtime.random.choice(LIMITS_MS)
         if runtime.random.randrange(4):
             new_id = await attempt(runtime, limit_ms, ids.next)
             self._record_ids([] if new_id is None else [new_id])
         else:
-            count = runtime.random.randint(1, 2 * BLOCK)
+            count = runtime.random.randint(1, 2 * BLOCK_SIZE)
             self._record_ids(await attempt(runtime, limit_ms, lambda: ids.take(count)) or [])
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:

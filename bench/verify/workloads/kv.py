@@ -73,7 +73,7 @@ class KvWorkload(Workload):
     async def call(self, client: Openers, runtime: Runtime) -> None:
         entries, dice = client.kv(self.name), runtime.random.randrange(20)
         if dice < 11:
-            await self._exchange(entries, runtime)
+            await self._update_two_entries(entries, runtime)
         elif dice < 13:
             self._value += 1
             puts = [Put(f"many/{number:02}", self._value) for number in range(RANGE_SIZE)]
@@ -87,7 +87,7 @@ class KvWorkload(Workload):
             self._compacted = max(self._compacted, revision)
             await attempt(runtime, None, lambda: entries.compact(revision))
 
-    async def _exchange(self, entries: Kv, runtime: Runtime) -> None:
+    async def _update_two_entries(self, entries: Kv, runtime: Runtime) -> None:
         """Reads two entries, and then changes both unless another caller has changed either in between."""
         first_key, second_key = runtime.random.sample(self._keys, 2)
         read_result = await self._transact(entries, runtime, [], [Get(first_key), Get(second_key)])

@@ -128,7 +128,9 @@ class RegisterWorkload(Workload):
             if written_key == key and operation.is_void and operation.position is not None:
                 raise HistoryViolation(f"{operation} was refused, but took effect")
         revisions = sorted(
-            require_position(one) for one in operations if one.writes and one.position is not None
+            require_position(entry_call)
+            for entry_call in operations
+            if entry_call.writes and entry_call.position is not None
         )
         if len(set(revisions)) != len(revisions):
             raise HistoryViolation(f"{key}: two writes have the same revision, among {revisions}")

@@ -55,7 +55,7 @@ class NamesWorkload(Workload):
         self.deleted = 0
         """The number of deletions that found an existing map."""
         self._histories = {name: _MapHistory() for name in NAMES}
-        self._values = 0
+        self._last_value = 0
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
         name = runtime.random.choice(NAMES)
@@ -96,8 +96,8 @@ class NamesWorkload(Workload):
                         raise HistoryViolation(f"{operation} found nothing, but {put} was there")
 
     async def _put(self, entries: Map, runtime: Runtime, name: str, key: str) -> None:
-        self._values += 1
-        value = self._values
+        self._last_value += 1
+        value = self._last_value
         operation = Operation(runtime.now_ms(), f"put {name} {key} {value}", True)
         self._histories[name].puts[key][value] = operation
         limit_ms = runtime.random.choice(LIMITS_MS)

@@ -141,9 +141,9 @@ async def _exercise_kv(kv: _RecordedObject, n: int) -> None:
 
 async def _exercise_etcd(etcd: _RecordedObject, n: int) -> None:
     value = b"%d" % n
-    put = await etcd.call("transact", [], [EtcdPut(b"a", value)])
+    put_result = await etcd.call("transact", [], [EtcdPut(b"a", value)])
     await etcd.call("grant", TTL_SECONDS + n, n)
-    if put is None:
+    if put_result is None:
         return
     # A check on the values of a range makes this a large transaction, which needs an event loop.
     end = b"c" if trio.lowlevel.in_trio_task() else b""
@@ -152,11 +152,11 @@ async def _exercise_etcd(etcd: _RecordedObject, n: int) -> None:
         *_lease_calls(n),
         ("transact", [], [EtcdPut(b"b", value, n)]),
         ("transact", [check], [EtcdPut(b"a", b"", n), EtcdRange(b"a", b"c")], [EtcdRange(b"a")]),
-        ("compact", put.revision),
+        ("compact", put_result.revision),
         ("history",),
-        ("range", put.revision),
+        ("range", put_result.revision),
         ("range", None),
-        ("change", put.revision),
+        ("change", put_result.revision),
     )
 
 

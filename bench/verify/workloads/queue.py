@@ -45,7 +45,7 @@ class QueueWorkload(Workload):
         self.missing = 0
         """How many elements were offered and never delivered. Set by the final check."""
         self._elements: dict[int, _Element] = {}
-        self._void: set[int] = set()
+        self._refused_elements: set[int] = set()
         """Elements whose offers were refused."""
         self._uncertain_takes = 0
         """The number of calls that may have taken an element, because they are in progress or their outcome
@@ -88,7 +88,7 @@ class QueueWorkload(Workload):
 
     def _record_delivery(self, element: int) -> None:
         record = self._elements.get(element)
-        if record is None or element in self._void:
+        if record is None or element in self._refused_elements:
             raise HistoryViolation(f"{self.name}: {element!r} is delivered, but was never offered")
         if record.taken:
             raise HistoryViolation(f"{self.name}: {element} is delivered twice")
@@ -109,7 +109,7 @@ class QueueWorkload(Workload):
         except QuorateError as error:
             raise_if_final(error, self.name)
             if error.retry is Retry.SAFE:
-                self._void.update(elements)
+                self._refused_elements.update(elements)
             return
         for element in elements:
             self._elements[element].offered_ms = runtime.now_ms()
@@ -170,7 +170,7 @@ class BoundedQueueWorkload(QueueWorkload):
         try:
             await super()._append(client, elements)
         except QueueFull:
-            max_size = len(self._elements) - len(self._void) - delivered_before
+            max_size = len(self._elements) - len(self._refused_elements) - delivered_before
             if max_size <= self._capacity:  # ``max_size`` includes the elements of this offer.
                 raise HistoryViolation(
                     f"{self.name}: an offer of {len(elements)} is refused, but the queue holds at most"

@@ -49,7 +49,7 @@ class ReadWorkload(Workload):
         self._acknowledged_puts: dict[str, list[tuple[int, int]]] = {key: [] for key in self._keys}
         """For each key, the end time and revision of each acknowledged put, ordered by end time."""
         self._shared_positions: list[SharedPosition] = []
-        self._values = 0
+        self._last_value = 0
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
         entries = client.map(self.name)
@@ -99,8 +99,8 @@ class ReadWorkload(Workload):
         )
 
     async def _write(self, client: Openers, entries: Map, runtime: Runtime, key: str) -> None:
-        self._values += 1
-        value = self._values
+        self._last_value += 1
+        value = self._last_value
         revision = await _attempt_with_timeout(runtime, lambda: entries.put(key, value))
         if revision is not None:
             self._acknowledged_puts[key] = [*self._acknowledged_puts[key][-20:], (runtime.now_ms(), revision)]

@@ -33,7 +33,7 @@ sequential."""
 _SINGLE_ELEMENT_OPS: Final = {"add_all": "add", "discard_all": "remove"}
 """Maps each bulk method of a set to its single-element operation. A bulk call with one element is recorded as
 that operation."""
-_OTHER_NAMES: Final = {"stand": "campaign"}
+_HISTORY_OP_NAMES: Final = {"stand": "campaign"}
 """Methods whose operation has a different name in a history."""
 
 GrantCallback = Callable[[Held, str, str], None]
@@ -145,8 +145,8 @@ class RecordingClient(Openers):
                 process, result, position=min(revision_results(args[0], result.results), default=None)
             )
             return result
-        is_counted = op in ("add", "remove") and kind in ("set", "sorted_set")
-        self._recorder.ok(process, bool(result) if is_counted else result)
+        returns_count = op in ("add", "remove") and kind in ("set", "sorted_set")
+        self._recorder.ok(process, bool(result) if returns_count else result)
         return result
 
     def wrap_watch(self, kind: str, name: str, watch: Watch) -> _RecordedWatch:
@@ -187,7 +187,7 @@ class _RecordedHandle:
             return lambda: _RecordedSide(self._client, self._handle.name, name, method())
         if name == "watch" and kind.name in WATCHED:
             return self._watch
-        op = _SINGLE_ELEMENT_OPS.get(name) or _OTHER_NAMES.get(name, name)
+        op = _SINGLE_ELEMENT_OPS.get(name) or _HISTORY_OP_NAMES.get(name, name)
         if op not in kind.operations or op in kind.whole | kind.plain or not iscoroutinefunction(method):
             return method
 

@@ -162,7 +162,7 @@ class SweepWorkload(ScriptedWorkload):
         # Open a plain handle, because a recording handle would not record most of these calls.
         handle = Openers.open(client, type_name, f"{self.name}/{number}", **options)
         for op, *args in runtime.random.sample(script, len(script)):
-            method = partial(_INDIRECT[op], handle) if op in _INDIRECT else getattr(handle, op)
+            method = partial(_CALL_ADAPTERS[op], handle) if op in _CALL_ADAPTERS else getattr(handle, op)
             call = partial(call_for_history, method, args)
             recorded_op = "get" if (type_name, op) == ("value", "listed") else op
             if isinstance(client, RecordingClient):
@@ -212,5 +212,9 @@ async def _check(handle: Any, key: str, revision: int) -> Any:
     return await handle.check(key, revision=revision)
 
 
-_INDIRECT: Final[dict[str, Any]] = {"check": _check, "listed": _list_by_watch, "keeping": _call_keeping_ttl}
+_CALL_ADAPTERS: Final[dict[str, Any]] = {
+    "check": _check,
+    "listed": _list_by_watch,
+    "keeping": _call_keeping_ttl,
+}
 """Implements the script calls that are not methods of a handle, or that need keyword arguments."""

@@ -53,7 +53,7 @@ class TransactionWorkload(Workload):
         super().__init__(name)
         self.counts: Final[Counter[str]] = Counter()
         """Counts how often each situation of interest occurred. The keys describe the situations."""
-        self._values = 0
+        self._last_value = 0
         self._waiting = 0
         self._seen: Final[dict[tuple[str, ...], Any]] = {}
         """The last known value of each primitive or map key. Conditional steps use these as their expected
@@ -99,8 +99,8 @@ class TransactionWorkload(Workload):
     # --- Steps ----------------------------------------------------------------------------------------
 
     def _new_value(self) -> str:
-        self._values += 1
-        return f"v{self._values}"
+        self._last_value += 1
+        return f"v{self._last_value}"
 
     def _random_transaction(self, random: Random) -> list[RecordedStep]:
         steps: list[RecordedStep] = []
@@ -148,13 +148,13 @@ class TransactionWorkload(Workload):
     async def _execute(self, client: Openers, op: str, steps: list[RecordedStep]) -> Outcome:
         """Runs the steps as one call, and records it if the client is a recording client."""
 
-        async def make() -> Outcome:
+        async def send_steps() -> Outcome:
             return await _send(Together(client, self.name), steps, alone=op != "transact" and len(steps) == 1)
 
         outcome: Outcome = await (
-            client.record("together", self.name, op, [steps], make)
+            client.record("together", self.name, op, [steps], send_steps)
             if isinstance(client, RecordingClient)
-            else make()
+            else send_steps()
         )
         self._track_outcome(op, steps, outcome)
         return outcome

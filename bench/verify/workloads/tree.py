@@ -53,6 +53,11 @@ class TreeWorkload(Workload):
             parent = path.rpartition("/")[0]
             if parent and parent not in nodes:
                 raise HistoryViolation(f"{self.name}: {path} exists without {parent}")
-        top = [f"/{name}" async for name in tree.children()]
-        if top != [path for path in nodes if path.count("/") == 1] or len(nodes) != await tree.size():
-            raise HistoryViolation(f"{self.name}: has the nodes {list(nodes)}, and {top} at its top")
+        root_children = [f"/{name}" async for name in tree.children()]
+        if (
+            root_children != [path for path in nodes if path.count("/") == 1]
+            or len(nodes) != await tree.size()
+        ):
+            raise HistoryViolation(
+                f"{self.name}: has the nodes {list(nodes)}, and {root_children} at its top"
+            )

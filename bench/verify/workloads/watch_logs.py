@@ -30,7 +30,7 @@ BUFFERED_TIMEOUT_MS: Final = 1
 """A timeout just long enough to read an event that is already in the watch's buffer."""
 
 
-def _is_current(events: Watch) -> bool:
+def _has_caught_up(events: Watch) -> bool:
     """Whether the watch has caught up in all partitions. Once it has caught up, a write by the same client
     returns only after the write's event has arrived."""
     port: Any = events._stream
@@ -158,7 +158,7 @@ class WatchLogWorkload(Workload):
                         runtime, log, events, min(left_ms, runtime.random.choice((1, 20, 300)))
                     )
                     if runtime.random.randrange(4) == 0:
-                        is_current = _is_current(events)
+                        is_current = _has_caught_up(events)
                         revision = await self._put(entries, runtime, runtime.random.choice(self._keys))
                         if is_current:
                             await self._check_event_buffered(runtime, log, events, revision)

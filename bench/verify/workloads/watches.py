@@ -17,7 +17,7 @@ from quorate.router.client.openers import Openers
 
 WATCHERS_MAX: Final = 4
 LIMITS_MS: Final = (100, 1000, 4000)
-BUFFERS: Final = (64 * 1024, 4 << 20)
+BUFFER_SIZES: Final = (64 * 1024, 4 << 20)
 EventId = tuple[int, int]
 """Identifies an event by partition and revision. Each command of this workload produces one event."""
 
@@ -70,7 +70,7 @@ class WatchWorkload(Workload):
         self._watchers: list[Watcher] = []
         self._acknowledged_puts: dict[int, tuple[str, int]] = {}
         """Maps the value of each acknowledged put to its key and revision."""
-        self._values = 0
+        self._last_value = 0
 
     async def call(self, client: Openers, runtime: Runtime) -> None:
         entries = client.map(self.name)
@@ -102,8 +102,8 @@ class WatchWorkload(Workload):
 
     async def _write(self, entries: Map, runtime: Runtime) -> None:
         key = runtime.random.choice(self._keys)
-        self._values += 1
-        value = self._values
+        self._last_value += 1
+        value = self._last_value
         if not runtime.random.randrange(4):
             await attempt(runtime, 5000, lambda: entries.remove(key), self.name)
             return
@@ -115,7 +115,7 @@ class WatchWorkload(Workload):
     async def _watch(self, watcher: Watcher, entries: Map, runtime: Runtime, until: Position | None) -> None:
         """Runs the watcher until its position covers ``until``, or forever if ``until`` is None."""
         while True:
-            buffer_bytes = runtime.random.choice(BUFFERS)
+            buffer_bytes = runtime.random.choice(BUFFER_SIZES)
             watch = entries.watch(position=watcher.position, progress=True, buffer_bytes=buffer_bytes)
             try:
                 async with watch as events:

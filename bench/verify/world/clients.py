@@ -192,7 +192,7 @@ class SimClient(Openers):
         removed permanently."""
         nodes, addresses = self._cluster.nodes, self._cluster.addresses
         return self.core.shard_map is None and all(
-            addresses[one] not in nodes for one in self._initial_addresses
+            addresses[address] not in nodes for address in self._initial_addresses
         )
 
     def pause(self, length_ms: int) -> None:
@@ -214,7 +214,7 @@ class SimClient(Openers):
     def isolate(self, length_ms: int) -> None:
         """Partitions the client from all nodes for ``length_ms``."""
         self._cuts += 1
-        self._heap.after(length_ms, self._rejoin)
+        self._heap.after(length_ms, self._end_isolation)
 
     def die(self) -> int:
         """Kills the process. Returns how many of its counted tasks had not ended."""
@@ -233,7 +233,7 @@ class SimClient(Openers):
         """Ends all faults of this client."""
         if self._cuts:
             self._cuts = 1
-            self._rejoin()
+            self._end_isolation()
         self._resume()
 
     def close(self) -> None:
@@ -353,7 +353,7 @@ class SimClient(Openers):
         for action in backlog:
             self._run(action)
 
-    def _rejoin(self) -> None:
+    def _end_isolation(self) -> None:
         if self._cuts == 0:
             return
         self._cuts -= 1

@@ -129,16 +129,16 @@ class Trace:
         self.tail: deque[str] = deque(maxlen=TAIL_LINES)
         self.count = 0
 
-    def __call__(self, who: str, what: str) -> None:
+    def __call__(self, actor: str, message: str) -> None:
         """Adds a line."""
-        line = f"{self._heap.now_ms:>7} {who:<6} {what}"
+        line = f"{self._heap.now_ms:>7} {actor:<6} {message}"
         self.count += 1
         self._digest.update(line.encode())
         self._show(line)
 
-    def show_unhashed(self, who: str, what: str) -> None:
+    def show_unhashed(self, actor: str, message: str) -> None:
         """Shows a line without adding it to the digest."""
-        self._show(f"{self._heap.now_ms:>7} {who:<6} {what}")
+        self._show(f"{self._heap.now_ms:>7} {actor:<6} {message}")
 
     def _show(self, line: str) -> None:
         self.tail.append(line)

@@ -217,8 +217,8 @@ class Disk:
 
     __slots__ = (
         "_checks_votes",
-        "_rows_behind",
         "_stalled",
+        "_unapplied_row_batches",
         "_used",
         "_waiting",
         "damaged",
@@ -242,7 +242,7 @@ class Disk:
         """The state that survives any crash. Its state machine rows are brought up to date only when a crash
         happens."""
         self.live = Image()
-        self._rows_behind: list[SimBatch] = []
+        self._unapplied_row_batches: list[SimBatch] = []
         self.pending: list[SimBatch] = []
         self.notes: Final = MemoryNotes()
         self.written = 0
@@ -306,9 +306,9 @@ class Disk:
         self._make_durable(kept)
         self.pending.clear()
         self._waiting.clear()
-        for batch in self._rows_behind:
+        for batch in self._unapplied_row_batches:
             batch.apply_rows_to(self.durable)
-        self._rows_behind.clear()
+        self._unapplied_row_batches.clear()
         self.live = self.durable.copy()
         return kept, count
 
@@ -316,7 +316,7 @@ class Disk:
         for batch in self.pending[:count]:
             batch.apply_to(self.durable, checks_votes=self._checks_votes)
             if batch.changes_rows:
-                self._rows_behind.append(batch)
+                self._unapplied_row_batches.append(batch)
         del self.pending[:count]
 
 

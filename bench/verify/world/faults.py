@@ -117,9 +117,9 @@ def _draw_direction(random: Random, nodes: Nodes) -> Details:
 
 def _draw_deafness(random: Random, nodes: Nodes) -> Details:
     """Draws the links to cut so that one node receives nothing, or the others receive nothing from it."""
-    node, hears = random.choice(nodes), random.random() < 0.5
+    node, can_receive = random.choice(nodes), random.random() < 0.5
     others = [other for other in nodes if other != node]
-    return {"pairs": [(node, other) if hears else (other, node) for other in others]}
+    return {"pairs": [(node, other) if can_receive else (other, node) for other in others]}
 
 
 def _draw_bridge(random: Random, nodes: Nodes) -> Details:

@@ -98,7 +98,7 @@ class Network(Generic[S]):
         self._heap = heap
         self._random = random
         self._trace = trace
-        self._loose = loose
+        self._may_be_lost = loose
         self.weather = weather
         self._endpoints: dict[NodeId, Endpoint[S]] = {}
         self._connections: dict[tuple[NodeId, NodeId], _Connection[S]] = {}
@@ -191,7 +191,7 @@ class Network(Generic[S]):
         on_time: list[S] = []
         late: list[S] = []
         for section in sections:
-            if not self._loose(section):
+            if not self._may_be_lost(section):
                 on_time.append(section)
             elif random.randrange(1000) < weather.drop:
                 continue
@@ -217,12 +217,12 @@ class Network(Generic[S]):
         if pair in self._blocked and not connection.broken:
             self._break(connection, "silent for too long")
 
-    def _break(self, connection: _Connection[S], why: str, far: tuple[int, int] = (0, 60)) -> None:
+    def _break(self, connection: _Connection[S], reason: str, far: tuple[int, int] = (0, 60)) -> None:
         if connection.broken:
             return
         connection.broken = True
         low, high = (end.node for end in connection.ends)
-        self._trace("net", f"{low}-{high} breaks: {why}")
+        self._trace("net", f"{low}-{high} breaks: {reason}")
         last_ms = 0
         for end in connection.ends:
             if end.node in connection.up:

@@ -73,7 +73,8 @@ def decode(text: str) -> SeedFile:
     try:
         setting = Setting.from_plain(plain["setting"])
         plan = tuple(
-            _parse_fault(one, BACKENDS[setting.backend]) for one in _get_typed(plain, "faults", list)
+            _parse_fault(plain_fault, BACKENDS[setting.backend])
+            for plain_fault in _get_typed(plain, "faults", list)
         )
         _check_nodes(plan, setting.nodes)
         return SeedFile(

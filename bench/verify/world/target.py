@@ -78,9 +78,9 @@ class Target:
         clients sets this callback."""
         self._crash_random: Final = seed.stream("losses")
 
-    def trace_fault(self, what: str) -> None:
+    def trace_fault(self, message: str) -> None:
         """Adds a line about a fault to the trace."""
-        self.trace("fault", what)
+        self.trace("fault", message)
 
     def is_up(self, node: NodeId) -> bool:
         """Whether the node's process runs."""

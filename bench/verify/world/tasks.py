@@ -73,9 +73,9 @@ class Task(Generic[T]):
         """Runs the coroutine up to its first suspension."""
         self._advance(None)
 
-    def resume_from(self, pause: Future) -> None:
-        """Continues the task, if it still awaits ``pause``."""
-        if pause is self._awaited and not self.dropped:
+    def resume_from(self, future: Future) -> None:
+        """Continues the task, if it still awaits ``future``."""
+        if future is self._awaited and not self.dropped:
             self._advance(None)
 
     def cancel(self) -> None:
@@ -92,14 +92,14 @@ class Task(Generic[T]):
     def _advance(self, error: BaseException | None) -> None:
         self._awaited = None
         try:
-            pause = self._coroutine.send(None) if error is None else self._coroutine.throw(error)
+            future = self._coroutine.send(None) if error is None else self._coroutine.throw(error)
         except StopIteration as stop:
             self.result = stop.value
         except (Cancelled, Exception) as raised:
             self.error = raised
         else:
-            self._awaited = pause
-            pause.set_waiter(self)
+            self._awaited = future
+            future.set_waiter(self)
             return
         self.is_done = True
         self._ended(self)

@@ -36,7 +36,7 @@ _TITLES: Final = {
     "info": "The cluster is healthy",
     "good": "The cluster is healthy",
 }
-_WORDS: Final = {"bad": "CALLS WAIT", "warning": "AT RISK", "info": "healthy", "good": "healthy"}
+_SHORT_VERDICTS: Final = {"bad": "CALLS WAIT", "warning": "AT RISK", "info": "healthy", "good": "healthy"}
 
 
 class Problem(TypedDict):
@@ -147,7 +147,7 @@ SLOW: Final = (
     "group",
     "node",
 )
-_PARTS: Final = {
+_PHASE_LABELS: Final = {
     "queue_ms": "queue",
     "sync_ms": "the leader's disk",
     "replication_ms": "network, other disks",
@@ -155,7 +155,7 @@ _PARTS: Final = {
     "wait_ms": "waiting for the state",
     "read_ms": "the operation",
 }
-_PARTS_ON_DATABASE: Final = {**_PARTS, "sync_ms": "the database", "replication_ms": "the database"}
+_DATABASE_PHASE_LABELS: Final = {**_PHASE_LABELS, "sync_ms": "the database", "replication_ms": "the database"}
 
 Ask = Callable[[Sequence[Node]], Awaitable[Mapping[int, NodeStatus]]]
 """A function that asks nodes for their status, each over a direct connection."""
@@ -204,7 +204,7 @@ class HealthCheck:
         clients: Mapping[str, SessionClient] = {}
         with trio.move_on_after(limit_s):
             clients = await fetch_session_clients(self._client, self._ids, sessions)
-        parts = _PARTS_ON_DATABASE if "database" in status else _PARTS
+        phase_labels = _DATABASE_PHASE_LABELS if "database" in status else _PHASE_LABELS
         return {
             "health": [
                 {"weight": finding.weight, "text": finding.text, "more": finding.details}
@@ -221,7 +221,7 @@ class HealthCheck:
             },
             "waiting": [row for one in observed.contended for row in _contention_rows(one, clients)],
             "slow": [
-                {**call, "where": parts[find_longest_phase(call)]}
+                {**call, "where": phase_labels[find_longest_phase(call)]}
                 for call in list(sections["slow"].values())[-SLOW_MAX:]
             ],
         }
@@ -304,7 +304,7 @@ def running(status: JudgedStatus) -> list[Node]:
 
 def format_short_verdict(status: Verdict) -> str:
     """The verdict in a word or two."""
-    return _WORDS[_worst_weight(status)]
+    return _SHORT_VERDICTS[_worst_weight(status)]
 
 
 def format_title(status: JudgedStatus) -> str:

@@ -64,10 +64,10 @@ async def top(
     async with connected(common, tells=False) as client:
         await reach(client, common)
         survey = Survey(client, common.identity())
-        condition = HealthCheck(client, survey.last_answers)
+        health_check = HealthCheck(client, survey.last_answers)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(survey.run)
-            frames = _generate_frames(client, survey, condition, interval)
+            frames = _generate_frames(client, survey, health_check, interval)
             if common.write == "table" and sys.stdout.isatty():
                 code = await _show_full_screen(common, frames, count)
             else:
@@ -77,7 +77,7 @@ async def top(
 
 
 async def _generate_frames(
-    client: Client, survey: Survey, condition: HealthCheck, interval_s: float
+    client: Client, survey: Survey, health_check: HealthCheck, interval_s: float
 ) -> AsyncGenerator[Row, None]:
     previous_answers: Statuses | None = None
     previous_time = trio.current_time()
@@ -90,7 +90,7 @@ async def _generate_frames(
         nodes, answers = await survey.ask(timeout_s)
         verdict: Verdict = {}
         with trio.move_on_after(timeout_s):
-            verdict = await condition.ask(survey.status, timeout_s)
+            verdict = await health_check.ask(survey.status, timeout_s)
         page = build_frame(nodes, answers, previous_answers, now - previous_time)
         if "database" in survey.status:
             page.setdefault("database", None)  # None means that no process answered.

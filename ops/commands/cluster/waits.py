@@ -112,10 +112,10 @@ class _WaitCauses:
         # Imported late, so that quick commands start faster.
         from quorate.ops.commands.cluster.condition import HealthCheck
 
-        condition = HealthCheck(client, _skip_direct_queries)
+        health_check = HealthCheck(client, _skip_direct_queries)
         while True:
             try:
-                verdict = await condition.ask(await status_of(client), ANSWER_TIMEOUT_S)
+                verdict = await health_check.ask(await status_of(client), ANSWER_TIMEOUT_S)
             # Ignore the error. Either the command gets the same error itself, or the command is not affected.
             except QuorateError:
                 verdict = {}

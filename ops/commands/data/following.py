@@ -134,7 +134,7 @@ def declare_watch(
 
     unsupported = [
         name
-        for name, has in (
+        for name, is_supported in (
             ("key", keyed),
             ("prefix", keyed),
             ("path", has_paths),
@@ -142,7 +142,7 @@ def declare_watch(
             ("previous", has_previous and not always_previous),
             ("revision", has_revisions),
         )
-        if not has
+        if not is_supported
     ]
     full_signature = signature(watch)
     parameters = [one for name, one in full_signature.parameters.items() if name not in unsupported]

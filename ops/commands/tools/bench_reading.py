@@ -45,7 +45,7 @@ from quorate.router.extras import format_install_hint
 
 WORSE_LISTED_MAX: Final = 3
 """The final error message lists at most this many of the measurements that got worse."""
-_CHANGED: Final = (Verdict.BETTER, Verdict.WORSE)
+_CHANGED_VERDICTS: Final = (Verdict.BETTER, Verdict.WORSE)
 
 
 def _parse_percent(text: str) -> float:
@@ -249,7 +249,7 @@ def _print_comparison(
     write_rows(
         format,
         _columns(base, comparison.confidence),
-        [row for row in rows if not only_changed or row["verdict"] in _CHANGED],
+        [row for row in rows if not only_changed or row["verdict"] in _CHANGED_VERDICTS],
     )
     if format == "table":
         for text in (

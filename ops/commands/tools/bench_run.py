@@ -476,8 +476,8 @@ def _build_plan(
     """Builds the plan for the installed systems, and prints a notice for each system that is not
     installed."""
     missing = {subject.name: subject.missing for subject in results.subjects if subject.missing}
-    for name, why in missing.items():
-        notice(printable(f"{name} is left out: {why}"))
+    for name, reason in missing.items():
+        notice(printable(f"{name} is left out: {reason}"))
     installed = [subject for subject in subjects if subject.name not in missing]
     if not installed:
         raise Failure("none of the systems is installed here")

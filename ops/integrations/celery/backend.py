@@ -36,7 +36,7 @@ from quorate.ops.integrations.celery.results.retries import (
     is_transient,
     logger,
 )
-from quorate.ops.integrations.celery.results.waiting import KeyFollower
+from quorate.ops.integrations.celery.results.waiting import KeyWatcher
 from quorate.ops.integrations.clients import SharedHandles, check_options, suppress_if_replaced, time_to_live
 from quorate.ops.integrations.outages import default_timeout, outage_of
 from quorate.ops.integrations.parts import LargeMap
@@ -382,14 +382,16 @@ class Backend(BaseKeyValueStoreBackend):
                     waiting.setdefault(task.id, []).append((member_index, task))
                     unfinished_counts[member_index] += 1
         yield from (
-            _outcome(member) for position, member in enumerate(members) if not unfinished_counts[position]
+            _to_join_item(member)
+            for position, member in enumerate(members)
+            if not unfinished_counts[position]
         )
         for task_id, meta in self.get_many(waiting, **options):
             for member_index, task in waiting[task_id]:
                 task._maybe_set_cache(meta)
                 unfinished_counts[member_index] -= 1
                 if not unfinished_counts[member_index]:
-                    yield _outcome(members[member_index])
+                    yield _to_join_item(members[member_index])
 
     def get_many(
         self,
@@ -416,7 +418,7 @@ class Backend(BaseKeyValueStoreBackend):
             client, large = self._large.current()
             with (
                 suppress_if_replaced(client),
-                KeyFollower(client, large.map, ids, self._options.watches) as keys,
+                KeyWatcher(client, large.map, ids, self._options.watches) as keys,
             ):
                 while not keys.is_finished:
                     now = time.monotonic()
@@ -482,7 +484,7 @@ class Backend(BaseKeyValueStoreBackend):
         if (self._thread.key, self._thread.state) != (self.get_key_for_task(request.id), state):
             store(ignored_key(chord_key, request.id))  # The body needs even an ignored result.
         if not self._thread.is_stored:
-            self._chords.call(Chords.keep_copy, chord_key, request.id, store)
+            self._chords.call(Chords.save_result_copy, chord_key, request.id, store)
         self._count(request)
 
     def count_if_succeeded(self, request: Any, *, is_skipped: bool = True) -> None:
@@ -558,6 +560,6 @@ def _tasks_in(result: Any) -> Iterator[Any]:
         yield result
 
 
-def _outcome(member: Any) -> tuple[str, Any]:
+def _to_join_item(member: Any) -> tuple[str, Any]:
     """Returns a finished group member in the form that ``ResultSet.join_native`` expects."""
     return member.id, list(member.results) if isinstance(member, ResultSet) else member._cache

@@ -194,8 +194,8 @@ class Scheduler(AtMostOnceScheduler):
         self._fence = self._stored.runs.put(SENDER, self._grant.token, timeout=CALL_TIMEOUT_S)
         self._stored.runs.keep_history(HISTORY_S, timeout=CALL_TIMEOUT_S)
         self._last_runs = self._timetable.last_runs()
-        for key, note in self._timetable.records(SENDING).items():
-            self._miss(key, MissedRun(**note))
+        for key, run_fields in self._timetable.records(SENDING).items():
+            self._miss(key, MissedRun(**run_fields))
         logger.info("beat: has the lock %r, and sends from now on", self._stored.lock.name)
         return True
 
@@ -296,9 +296,11 @@ class Scheduler(AtMostOnceScheduler):
         entry, previous_run = plan.entry, self._last_runs[name]
         last = LastRun(to_utc(entry.default_now()), previous_run.count + 1, repr(entry.schedule))
         task_id = str(entry.options.get("task_id") or uuid4())
-        note = MissedRun(name, str(entry.task), last.at, "interrupted", number=last.count, task_id=task_id)
+        run_record = MissedRun(
+            name, str(entry.task), last.at, "interrupted", number=last.count, task_id=task_id
+        )
         key = _new_run_key(last.at)
-        steps = [Put(LAST + name, asdict(last)), Put(SENDING + key, asdict(note))]
+        steps = [Put(LAST + name, asdict(last)), Put(SENDING + key, asdict(run_record))]
         skipped = find_skipped_runs(entry, previous_run, last)
         if skipped is not None:
             steps.append(Put(MISSED + _new_run_key(skipped.at), asdict(skipped)))
@@ -307,24 +309,24 @@ class Scheduler(AtMostOnceScheduler):
         if skipped is not None:
             logger.warning("beat: skipped %d runs of %r from %s on", skipped.runs, name, skipped.at)
         self._check_lock()
-        if (error := self._send(plan.entry, note, producer)) is None:
+        if (error := self._send(plan.entry, run_record, producer)) is None:
             self._unconfirmed = key
             self._confirm(CALL_TIMEOUT_S)
         else:
-            self._miss(key, replace(note, reason="failed", error=error))
+            self._miss(key, replace(run_record, reason="failed", error=error))
         if skipped is not None:
             self._trim_missed()
 
-    def _send(self, entry: Any, note: MissedRun, producer: Any) -> str | None:
+    def _send(self, entry: Any, run_record: MissedRun, producer: Any) -> str | None:
         """Sends a run. Returns the error's text if that fails, otherwise None."""
         self._error = None
         try:
-            headers = {**(entry.options.get("headers") or {}), "beat_run": note.number}
-            options = {**entry.options, "task_id": note.task_id, "headers": headers}
+            headers = {**(entry.options.get("headers") or {}), "beat_run": run_record.number}
+            options = {**entry.options, "task_id": run_record.task_id, "headers": headers}
             # Monitoring tools patch apply_entry.
             self.apply_entry(copy_entry(entry, options=options), producer=producer)
         except Exception as error:
-            logger.exception("beat: cannot send run %d of %r", note.number, entry.name)
+            logger.exception("beat: cannot send run %d of %r", run_record.number, entry.name)
             self._error = error
         return None if self._error is None else str(self._error)[:500]
 

@@ -29,7 +29,11 @@ from typing import Any, Final
 
 from kombu.transport import base
 
-from quorate.ops.integrations.celery.broker.calls import BrokerGone, BrokerUnavailable, note_event_loop
+from quorate.ops.integrations.celery.broker.calls import (
+    BrokerGone,
+    BrokerUnavailable,
+    register_event_loop_thread,
+)
 from quorate.ops.integrations.celery.broker.channel import Channel
 from quorate.ops.integrations.celery.broker.connection import ConnectionState
 from quorate.ops.integrations.celery.broker.options import read_options, read_url
@@ -152,7 +156,7 @@ class Transport(base.Transport):
         """Lets the worker's event loop run the callbacks."""
         if _is_worker():
             connection.belongs_to_worker = True
-            note_event_loop()
+            register_event_loop_thread()
         connection.inbox.attach(loop)
 
     def unregister_from_event_loop(self, connection: ConnectionState, loop: Any) -> None:

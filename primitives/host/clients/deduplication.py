@@ -265,7 +265,9 @@ class DeduplicationTable:
         addressed."""
         saved = self._saved
         prefix = self._separate_row_prefix()
-        for sequence in [at for at in saved if at not in long_answers and at not in self.pending]:
+        for sequence in [
+            number for number in saved if number not in long_answers and number not in self.pending
+        ]:
             del saved[sequence]
             sink.delete(prefix + U64.pack(sequence))
         for sequence, (answer, target) in long_answers.items():
@@ -324,7 +326,7 @@ def _encode_row(state: int, target: Target | None, answer: bytes) -> bytes:
     return _ANSWER.pack(state, primitive[0], primitive[1], partition) + answer
 
 
-def decode_dedup(rows: Rows, session: int, slot: int) -> DeduplicationTable:
+def load_dedup(rows: Rows, session: int, slot: int) -> DeduplicationTable:
     """Loads a session's deduplication table for a slot. The table is empty if no row is stored for it."""
     dedup = DeduplicationTable(rows, session, slot)
     dedup.load_all()

@@ -8,9 +8,9 @@ from quorate.primitives.errors import Code
 from quorate.primitives.host.context import HostContext
 from quorate.primitives.host.effects.due import REMIND_MS, TIMER_KEYS, DueCalls
 from quorate.primitives.host.effects.records import (
+    BOOKKEEPING_TABLE,
     FIRST_STAMP,
     HEAD,
-    OWN_TABLE,
     PART_KEYS,
     STAMP_KEY,
     Action,
@@ -21,7 +21,7 @@ from quorate.primitives.host.effects.records import (
 )
 from quorate.primitives.host.execution import Execution
 from quorate.primitives.host.partitions.instances import Instance, Instances
-from quorate.primitives.host.rows.layout import HostTimer, target_of
+from quorate.primitives.host.rows.layout import HostTimer, decode_target
 from quorate.primitives.host.rows.tables import HOST_WRITES_PER_ROW, Tables
 from quorate.primitives.host.slots import Slots
 from quorate.primitives.host.user_machines.comparing import NEW_DIGEST_ROW
@@ -33,7 +33,7 @@ from quorate.primitives.wire.records import U32, U64, Internal, encode_answer
 
 def stamp_of(instance: Instance) -> bytes:
     """Returns the stamp of a state machine's applied state: a hash of all effects that have changed it."""
-    return instance.table(OWN_TABLE).get(STAMP_KEY) or FIRST_STAMP
+    return instance.table(BOOKKEEPING_TABLE).get(STAMP_KEY) or FIRST_STAMP
 
 
 class EffectsApplier:
@@ -91,14 +91,14 @@ class EffectsApplier:
         """Applies an internal record for a user's state machine, and returns its answer."""
         instance = None
         if record.op in (MachineOp.EFFECTS, MachineOp.PART):
-            key = target_of(record.args[0])
+            key = decode_target(record.args[0])
             instance = self._instances.find(key) if key[0] in self._owned_epochs else None
         if instance is None:
             return self._refuse_as_stale()[1]
         if record.op == MachineOp.EFFECTS:
             return self.apply(instance, 0, 0, [], record.body)[1]
         self._context.begin(instance, 0, 0)
-        instance.table(OWN_TABLE).put(PART_KEYS + U32.pack(record.args[1]), record.body)
+        instance.table(BOOKKEEPING_TABLE).put(PART_KEYS + U32.pack(record.args[1]), record.body)
         self._context.arm_host_timer(HostTimer.DUE, instance, REMIND_MS)
         return encode_answer(Code.OK, self._context.revision)
 
@@ -106,7 +106,7 @@ class EffectsApplier:
         return Code.OUT_OF_ORDER, encode_answer(Code.OUT_OF_ORDER, self._context.revision)
 
     def _join_parts(self, instance: Instance, parts: int) -> bytes:
-        table = instance.table(OWN_TABLE)
+        table = instance.table(BOOKKEEPING_TABLE)
         return b"".join([table.get(PART_KEYS + U32.pack(index)) or b"" for index in range(parts)])
 
     def _write_effects(
@@ -117,7 +117,7 @@ class EffectsApplier:
         # The leader has already enforced the call's limits, so allow all of its writes.
         self._tables.allow(len(payload.rows) + len(payload.actions) + parts + 1)
         self._tables.allow_host(len(payload.actions) + HOST_WRITES_PER_ROW * ROWS_PER_COMMAND_MAX)
-        own_table = instance.table(OWN_TABLE)
+        own_table = instance.table(BOOKKEEPING_TABLE)
         for index in range(parts):
             own_table.delete(PART_KEYS + U32.pack(index))
         for key, row in payload.rows.items():
@@ -142,14 +142,14 @@ class EffectsApplier:
             context.timers.take(first, instance.target + second)
         elif action == Action.DISARM:
             context.disarm(first)
-            if instance.table(OWN_TABLE).get(TIMER_KEYS + first) is not None:
-                instance.table(OWN_TABLE).delete(TIMER_KEYS + first)
+            if instance.table(BOOKKEEPING_TABLE).get(TIMER_KEYS + first) is not None:
+                instance.table(BOOKKEEPING_TABLE).delete(TIMER_KEYS + first)
         elif action == Action.HOLD:
             context.hold()
         elif action == Action.UNHOLD:
             context.unhold(U64.unpack(first)[0])
             self._due.unhold(instance, first)
         elif action == Action.REMOVE_DUE:
-            instance.table(OWN_TABLE).delete(first)
+            instance.table(BOOKKEEPING_TABLE).delete(first)
         elif action == Action.NOTE_FAILURE:
             self._failing.remind(instance)

@@ -14,7 +14,7 @@ from typing import Final, NoReturn
 from quorate.primitives.host.clients.sessions import SessionTable
 from quorate.primitives.host.effects.applying import stamp_of
 from quorate.primitives.host.effects.due import SESSION_KEYS, TIMER_KEYS
-from quorate.primitives.host.effects.records import OWN_TABLE, TIMERS_KEY, Action, Payload
+from quorate.primitives.host.effects.records import BOOKKEEPING_TABLE, TIMER_COUNT_KEY, Action, Payload
 from quorate.primitives.host.partitions.instances import Instance
 from quorate.primitives.host.rows.tables import BufferedTable, Tables
 from quorate.primitives.replicated.machine import Context, Result, RowsExceeded, Table, TableView
@@ -194,7 +194,7 @@ class Draft(Context):
     def due_row(self, key: bytes) -> bytes | None:
         """Returns the row of a due call (a pending timer or hook). Returns None if the call is gone, or if
         unapplied effects may remove it."""
-        return None if key in self._due_change_counts else self.instance.table(OWN_TABLE).get(key)
+        return None if key in self._due_change_counts else self.instance.table(BOOKKEEPING_TABLE).get(key)
 
     def close(self) -> None:
         """Releases the draft's memory without waiting for the garbage collector."""
@@ -241,10 +241,10 @@ class Draft(Context):
         that the state machine stores."""
         self._tables.take(True)
         self._tables.allow(1, 0)
-        own_table = self.table(OWN_TABLE)
-        row = own_table.get(TIMERS_KEY)
+        own_table = self.table(BOOKKEEPING_TABLE)
+        row = own_table.get(TIMER_COUNT_KEY)
         count = 1 if row is None else U64.unpack(row)[0] + 1
-        own_table.put(TIMERS_KEY, U64.pack(count))
+        own_table.put(TIMER_COUNT_KEY, U64.pack(count))
         handle = _HANDLE.pack(deadline_ms, _FIRST_TIMER + count) + self.instance.target
         self.add_action(Action.ARM, handle, payload)
         return handle
@@ -274,32 +274,32 @@ class Draft(Context):
     # --- Only built-in types use the rest of a context ----------------------------------------------
 
     def list_ended_sessions(self) -> list[int]:
-        _refuse_built_in()
+        _raise_built_in_only()
 
     def get_event_value(self, event_id: bytes) -> bytes | None:
-        _refuse_built_in()
+        _raise_built_in_only()
 
     def changes_after(self, revision: int) -> Iterator[tuple[bytes, int]]:
-        _refuse_built_in()
+        _raise_built_in_only()
 
     def defer(self) -> bytes:
-        _refuse_built_in()
+        _raise_built_in_only()
 
     def answer(self, waiter: bytes, result: Result) -> None:
-        _refuse_built_in()
+        _raise_built_in_only()
 
     def hold_again(self, session: int) -> None:
-        _refuse_built_in()
+        _raise_built_in_only()
 
     def begin_holder_change(self) -> bool:
-        _refuse_built_in()
+        _raise_built_in_only()
 
     def release(self, event_id: bytes) -> None:
-        _refuse_built_in()
+        _raise_built_in_only()
 
     def trim_history(self, revision: int, *, keeps_last: bool = False) -> None:
-        _refuse_built_in()
+        _raise_built_in_only()
 
 
-def _refuse_built_in() -> NoReturn:
+def _raise_built_in_only() -> NoReturn:
     raise TypeError("a draft serves only users' state machines")

@@ -14,11 +14,11 @@ from typing import Final
 
 from quorate.primitives.host.clients.deduplication import Target
 from quorate.primitives.host.context import HostContext
-from quorate.primitives.host.effects.records import DUE_KEYS, KEYS_END, OWN_TABLE, PART_KEYS
+from quorate.primitives.host.effects.records import BOOKKEEPING_TABLE, DUE_KEYS, KEYS_END, PART_KEYS
 from quorate.primitives.host.partitions.instances import Instance, Instances
-from quorate.primitives.host.rows.layout import TARGET_TIMER, HostTimer, target_of
+from quorate.primitives.host.rows.layout import TARGET_TIMER, HostTimer, decode_target
 from quorate.primitives.host.rows.tables import Tables
-from quorate.primitives.host.user_machines.comparing import is_inert
+from quorate.primitives.host.user_machines.comparing import is_deleted_or_stopped
 from quorate.primitives.wire.records import U32
 
 REMIND_MS: Final = 1000
@@ -45,9 +45,9 @@ class DueCalls:
 
     def add(self, instance: Instance, key: bytes, row: bytes) -> None:
         """Stores a due call, unless its state machine is stopped."""
-        if not is_inert(instance):
+        if not is_deleted_or_stopped(instance):
             self._context.begin(instance, 0, 0)
-            instance.table(OWN_TABLE).put(key, row)
+            instance.table(BOOKKEEPING_TABLE).put(key, row)
             self._mark_due(instance)
 
     def _mark_due(self, instance: Instance) -> None:
@@ -57,7 +57,7 @@ class DueCalls:
     def unhold(self, instance: Instance, session: bytes) -> None:
         """Removes one hold of an ended session. When no hold is left, drops the session's pending
         ``session_ended`` call."""
-        table, key = instance.table(OWN_TABLE), SESSION_KEYS + session
+        table, key = instance.table(BOOKKEEPING_TABLE), SESSION_KEYS + session
         row = table.get(key)
         if row is None:
             return
@@ -70,7 +70,7 @@ class DueCalls:
     def first_keys(self, instance: Instance, count: int) -> list[bytes]:
         """Returns the keys of a state machine's next due calls."""
         keys: list[bytes] = []
-        for key, _ in islice(instance.table(OWN_TABLE).scan(DUE_KEYS, PART_KEYS), count):
+        for key, _ in islice(instance.table(BOOKKEEPING_TABLE).scan(DUE_KEYS, PART_KEYS), count):
             keys.append(key)
         return keys
 
@@ -79,14 +79,14 @@ class DueCalls:
         again. Also removes orphaned parts of a large payload, which remain if a leader failed before it
         logged all parts. Removing them is safe: a leader logs nothing between the parts of a payload, so this
         timer cannot fire between them."""
-        key = target_of(TARGET_TIMER.unpack(payload)[2])
+        key = decode_target(TARGET_TIMER.unpack(payload)[2])
         self.machines.pop(key, None)
         instance = self._instances.find(key)
         if instance is None:
             return
-        table = instance.table(OWN_TABLE)
+        table = instance.table(BOOKKEEPING_TABLE)
         for part, _ in table.scan(PART_KEYS, KEYS_END):
             self._tables.allow(1)
             table.delete(part)
-        if not is_inert(instance) and self.first_keys(instance, 1):
+        if not is_deleted_or_stopped(instance) and self.first_keys(instance, 1):
             self._mark_due(instance)

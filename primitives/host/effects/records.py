@@ -27,11 +27,11 @@ PART_BYTES: Final = 1 << 20
 FIRST_STAMP: Final = bytes(8)
 """The stamp of a state machine that no effects have changed."""
 
-OWN_TABLE: Final = 0
+BOOKKEEPING_TABLE: Final = 0
 """The number of the state machine's table that holds the bookkeeping rows with the keys below. Because they
 are in one of its tables, these rows move and are deleted with the state machine. Exports leave them out."""
 STAMP_KEY: Final = b"\xff\0\4"
-TIMERS_KEY: Final = b"\xff\0\5"
+TIMER_COUNT_KEY: Final = b"\xff\0\5"
 """The key of the state machine's timer counter: the number of timers that it has armed so far."""
 DUE_KEYS: Final = b"\xff\0\6"
 PART_KEYS: Final = b"\xff\0\7"

@@ -64,17 +64,17 @@ class SlotExport:
     during the copy."""
 
     __slots__ = (
+        "_changed_keys",
         "_context",
         "_digest",
-        "_dirty",
         "_drops",
         "_is_frozen",
         "_never_moved",
         "_rows",
+        "_sent_session_numbers",
         "_session_table",
         "_sessions",
         "_slots",
-        "_staged",
         "_timers",
         "_to_copy",
         "attempt",
@@ -119,14 +119,14 @@ class SlotExport:
             prefixes.append(_TIMERS)
         self._to_copy: Final = RangeReader(prefix_ranges(prefixes))
         self._drops: list[tuple[bytes, bytes]] = []
-        self._dirty: dict[bytes, None] = {}
+        self._changed_keys: dict[bytes, None] = {}
         """The keys of the changed rows that must still be sent. Each key has the form that it will have in
         the target group."""
         self._is_frozen = False
         self._sessions: list[Session] | None = None
         """The sessions that use the moving slots and have not been sent yet. None until all other rows are
         sent."""
-        self._staged: dict[int, None] = {}
+        self._sent_session_numbers: dict[int, None] = {}
         """The numbers of live sessions that were sent."""
 
     @property
@@ -134,7 +134,7 @@ class SlotExport:
         """About how many rows are still to be sent: at least 1 until the first pass over the slots is
         finished."""
         sessions = 0 if self._sessions is None else len(self._sessions)
-        return self._to_copy.ranges_left + len(self._drops) + len(self._dirty) + sessions
+        return self._to_copy.ranges_left + len(self._drops) + len(self._changed_keys) + sessions
 
     @property
     def is_scanned(self) -> bool:
@@ -178,16 +178,16 @@ class SlotExport:
         while self._drops:
             yield encode_change(DROP, *self._drops.pop(0))
         # Take many keys at once: each search for a dict's first key steps over all its deleted entries.
-        for key in list(islice(self._dirty, ROWS_PER_ROUND)):
+        for key in list(islice(self._changed_keys, ROWS_PER_ROUND)):
             if budget.is_spent:
                 return
-            del self._dirty[key]
+            del self._changed_keys[key]
             change = self._encode_current_row(key)
             budget.count_row(len(change))
             yield change
         # Sessions go last: until the freeze, any session may begin to use the slots. Their deduplication
         # tables are rows of the slots, and were copied above.
-        if not self._is_frozen or self._dirty:
+        if not self._is_frozen or self._changed_keys:
             return
         if self._sessions is None:
             self._sessions = self._find_sessions()
@@ -206,7 +206,7 @@ class SlotExport:
                     continue
                 self._timers[handle] = slot
                 target_key = _timer_key(slot, handle)
-            if target_key not in self._dirty:
+            if target_key not in self._changed_keys:
                 yield encode_change(PUT, target_key, row)
 
     def _encode_current_row(self, key: bytes) -> bytes:
@@ -241,7 +241,7 @@ class SlotExport:
         """
         state = (CLOSING if session.closing else ALIVE) if session.alive else ENDED
         if session.alive:
-            self._staged[session.number] = None
+            self._sent_session_numbers[session.number] = None
         parts = [SESSION_HEAD.pack(state, session.id, session.count, session.info.timeout_ms)]
         for slot, dedup in session.dedups.items():
             if slot in self.slots:
@@ -265,7 +265,11 @@ class SlotExport:
             offset_ms = 0 if moved is None else moved.offset_ms
             parts.append(SLOT_TIME.pack(slot, self._context.group_time_ms + offset_ms))
         # A session can end after it was staged. Its locks must then be free in the target, too.
-        parts += [U64.pack(number) for number in self._staged if number not in self._session_table.alive]
+        parts += [
+            U64.pack(number)
+            for number in self._sent_session_numbers
+            if number not in self._session_table.alive
+        ]
         return b"".join(parts)
 
     # -- what flushes tell ---------------------------------------------------------------------------------
@@ -279,7 +283,7 @@ class SlotExport:
             self._on_timers_changed(keys)
         elif len(prefix) >= U16.size and prefix[0] << 8 | prefix[1] in self.slots:
             for key in keys:
-                self._dirty[prefix + key] = None
+                self._changed_keys[prefix + key] = None
 
     def _on_timers_changed(self, rows: Mapping[bytes, bytes | None]) -> None:
         for handle, row in rows.items():
@@ -287,7 +291,7 @@ class SlotExport:
             if slot in self._never_moved:
                 if row is not None:
                     self._timers[handle] = slot
-                self._dirty[_timer_key(slot, handle)] = None
+                self._changed_keys[_timer_key(slot, handle)] = None
 
     def on_range_dropped(self, first: bytes, last: bytes) -> None:
         """Records a key range that a flush has removed from an exported slot, so that the target removes it,

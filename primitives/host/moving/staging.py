@@ -123,7 +123,7 @@ _MAX_KEY_SUFFIX: Final = b"\xff" * 16
 it, because primitives' ids begin with a slot, and revisions have only 63 bits."""
 
 
-def are_within(changes: list[Change], slots: Container[int], sessions_prefix: bytes) -> bool:
+def has_only_permitted_keys(changes: list[Change], slots: Container[int], sessions_prefix: bytes) -> bool:
     """Returns whether the ``changes`` of a slot move touch only permitted keys. A key is permitted if it
     belongs to one of the moving ``slots``, or starts with ``sessions_prefix``, under which the arriving
     sessions are kept."""

@@ -33,7 +33,7 @@ from quorate.primitives.host.rows.layout import (
     TARGET_TIMER,
     HostTimer,
     Mark,
-    target_of,
+    decode_target,
 )
 from quorate.primitives.host.rows.tables import Tables
 from quorate.primitives.host.two_phase.reservations import Reservations
@@ -115,12 +115,14 @@ class PartitionDrainer:
         after a timeout.
         """
         _, step, target = TARGET_TIMER.unpack_from(payload)
-        key = target_of(target)
+        key = decode_target(target)
         instance = self._instances.find(key)
         if instance is None:
             return
         if step == _STEP_NOTIFY:
-            cursor = self._deleting.dismiss((key[0], key[1], key[2] | ATTENDED), payload[TARGET_TIMER.size :])
+            cursor = self._deleting.dismiss_waiters(
+                (key[0], key[1], key[2] | ATTENDED), payload[TARGET_TIMER.size :]
+            )
             if cursor is not None:
                 self._arm(0, TARGET_TIMER.pack(HostTimer.DRAIN, _STEP_NOTIFY, target) + cursor)
                 return

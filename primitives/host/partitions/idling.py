@@ -24,8 +24,8 @@ from quorate.primitives.host.rows.layout import (
     TARGET_TIMER,
     HostTimer,
     Mark,
+    decode_target,
     drop_payload,
-    target_of,
 )
 from quorate.primitives.host.rows.tables import Tables
 from quorate.primitives.host.slots import Slots
@@ -53,7 +53,7 @@ class IdleRemover:
         """Handles a due timer: checks whether a primitive is idle and marks it, or removes a primitive that
         has not been used since it was marked as idle."""
         _, step, target = TARGET_TIMER.unpack(payload)
-        instance = self._instances.find(target_of(target))
+        instance = self._instances.find(decode_target(target))
         if instance is None:
             return
         mark = self._execution.context.mark_of(instance)

@@ -202,8 +202,8 @@ class Instances:
         """Drops everything of these slots from memory. Call it after a flush."""
         for key in [key for key in self._cache if key[0] in slots]:
             del self._cache[key]
-        for at in [at for at in self._slot_tables if at[0] in slots]:
-            del self._slot_tables[at]
+        for cache_key in [cache_key for cache_key in self._slot_tables if cache_key[0] in slots]:
+            del self._slot_tables[cache_key]
         self._last = None
 
     def forget(self) -> None:

@@ -35,7 +35,7 @@ class HostTimer:
     """The kinds of housekeeping timers, which belong to no state machine. The kind is the first byte of the
     timer's payload. Never renumber."""
 
-    END_SLICE: Final = 1
+    SESSION_CLEANUP: Final = 1
     FORGET_COUNT: Final = 2
     TRIM: Final = 3
     DROP: Final = 4
@@ -78,7 +78,7 @@ DELETION: Final = struct.Struct(">BHQH")
 primitive's id (slot and revision) and its number of partitions."""
 
 
-def target_of(packed: bytes) -> tuple[int, PrimitiveId, int]:
+def decode_target(packed: bytes) -> tuple[int, PrimitiveId, int]:
     """Decodes a partition's address, packed as :data:`TARGET`, into its slot, primitive id and partition
     number."""
     slot, primitive_slot, revision, partition = TARGET.unpack(packed)

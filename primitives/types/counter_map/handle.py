@@ -222,7 +222,7 @@ class CounterMap(KeyedHandle):
         """Removes all entries whose number is 0 and returns how many. The duration depends only on the number
         of such entries. Each command removes up to 150 entries of one partition."""
 
-        async def sweep(partition: int) -> int:
+        async def remove_in_partition(partition: int) -> int:
             removed = 0
             while True:
                 answer = await self._port.command(self._ref, Op.REMOVE_ZEROS, [], partition=partition)
@@ -231,7 +231,7 @@ class CounterMap(KeyedHandle):
                 if count < MANY_MAX:
                     return removed
 
-        return sum(await call_all_partitions(self._port, self._ref, sweep))
+        return sum(await call_all_partitions(self._port, self._ref, remove_in_partition))
 
     async def size(self, *, read: ReadLevel | None = None) -> int:
         """Returns the number of entries. The partitions are counted separately, not atomically."""

@@ -34,7 +34,7 @@ from quorate.primitives.public import publish
 from quorate.primitives.types.election.machine import (
     CANDIDATE,
     DATA_BYTES_MAX,
-    LED,
+    LED_EVENT,
     LED_HEAD,
     LENGTH,
     VACANT,
@@ -189,7 +189,7 @@ class _Campaign(InterruptProtected):
 
 
 def _build_event_shape(codec: Codec) -> EventShape:
-    return EventShape(value=partial(_decode_leadership, codec), kinds={LED: "led", VACANT: "vacant"})
+    return EventShape(value=partial(_decode_leadership, codec), kinds={LED_EVENT: "led", VACANT: "vacant"})
 
 
 class Election(WatchedHandle, Generic[V]):
@@ -324,7 +324,7 @@ class Election(WatchedHandle, Generic[V]):
         last_yielded: Leadership[V] | None = None
         known_revision = 0
 
-        async def follow() -> AsyncGenerator[Leadership[V], None]:
+        async def iter_changes() -> AsyncGenerator[Leadership[V], None]:
             nonlocal position, last_yielded, known_revision
             async with self.watch(position=position) as events:
                 if position is None:
@@ -341,7 +341,7 @@ class Election(WatchedHandle, Generic[V]):
                     if event.revision > known_revision:
                         yield (last_yielded := event.value if event.kind == "led" else _NO_LEADER)
 
-        return ResumableGenerator(follow)
+        return ResumableGenerator(iter_changes)
 
     def watch(
         self, *, position: Position | None = None, progress: bool = False, buffer_bytes: int = BUFFER_BYTES

@@ -50,7 +50,7 @@ class QueryOp:
     LEADERSHIP: Final = 2
 
 
-LED: Final = 16
+LED_EVENT: Final = 16
 """The kind of the event that announces a new leader. The event's value has the term, the session and the
 candidate's id, 8 bytes each, followed by the candidate's data."""
 VACANT: Final = 17
@@ -58,7 +58,7 @@ VACANT: Final = 17
 
 _STATE_TABLE: Final = 0
 _LEADER: Final = b"l"
-"""The key of the row that describes the current leader, in the same format as the value of a ``LED``
+"""The key of the row that describes the current leader, in the same format as the value of a ``LED_EVENT``
 event."""
 _IDS: Final = 1
 """The table that maps a candidate's id to its rank in the queue of candidates."""
@@ -68,8 +68,8 @@ _CANDIDATES: Final = WaitQueue(2)
 _RANK_MIDDLE: Final = 1 << 63
 _STATE: Final = struct.Struct(">QQQQQI")
 LED_HEAD: Final = struct.Struct(">QQQ")
-"""The header of a ``LED`` event's value: the term, the session and the candidate's id. The candidate's data
-follow it."""
+"""The header of a ``LED_EVENT`` event's value: the term, the session and the candidate's id. The candidate's
+data follow it."""
 CANDIDATE: Final = struct.Struct(">QQ")
 """The header of a listed candidate: its session and its id, followed by its data. The answer to CAMPAIGN uses
 the same format for the term and the id."""
@@ -130,7 +130,7 @@ def _install_leader(ctx: Context, state: _State, session: int, id_and_data: byte
     value = U64.pack(term) + U64.pack(session) + id_and_data
     ctx.table(_STATE_TABLE).put(_LEADER, value)
     _save(ctx, state._replace(session=session, term=term, id=candidate_id, attends=b""))
-    ctx.emit(LED, b"", value)
+    ctx.emit(LED_EVENT, b"", value)
     return U64.pack(term) + id_and_data[: U64.size]
 
 

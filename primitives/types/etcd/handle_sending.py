@@ -199,7 +199,7 @@ class Sender:
         revision at which they were read, and the encoded results (verdicts)."""
         checks = list_range_checks(transaction)
 
-        async def judge(reading: RangeReader) -> tuple[int, bytes]:
+        async def evaluate_checks(reading: RangeReader) -> tuple[int, bytes]:
             revision, verdicts = 0, []
             for check in checks:
                 flags = EtcdFlag.UNCOUNTED | (0 if check.target == EtcdTarget.VALUE else EtcdFlag.KEYS_ONLY)
@@ -209,7 +209,7 @@ class Sender:
                 revision = pages.revision
             return revision, encode_keys(*verdicts)
 
-        return await retry_if_compacted(self._reading, judge)
+        return await retry_if_compacted(self._reading, evaluate_checks)
 
 
 async def _compute_verdict(check: EtcdCheck, pages: PageReader) -> bytes:

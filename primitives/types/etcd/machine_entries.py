@@ -61,7 +61,7 @@ def is_within(key: bytes, start: bytes, range_end: bytes) -> bool:
     return start <= key and (range_end == _OPEN_END or key < range_end) if range_end else key == start
 
 
-def numbers_of(row: bytes) -> tuple[int, int, int, int]:
+def decode_head(row: bytes) -> tuple[int, int, int, int]:
     """Returns the entry's mod revision, create revision, version and lease."""
     mod, created, version, lease = HEAD.unpack_from(row, EVENT_ID_BYTES)
     return mod, created, version, lease
@@ -95,7 +95,7 @@ def row_satisfies(view: View, check: EtcdCheck, row: bytes | None) -> bool:
     """Returns whether a check holds for an entry's row, or for a missing entry if ``row`` is None."""
     if check.target == EtcdTarget.VALUE:
         return row is not None and _value_satisfies(check, value_of(view, row))
-    mod, created, version, lease = (0, 0, 0, 0) if row is None else numbers_of(row)
+    mod, created, version, lease = (0, 0, 0, 0) if row is None else decode_head(row)
     return _numbers_satisfy(check, mod, created, version, lease)
 
 
@@ -134,7 +134,7 @@ def _relation_holds(relation: int, order: int) -> bool:
 
 def _row_passes_filters(request: EtcdRange, row: bytes) -> bool:
     """Returns whether an entry's row passes the revision filters of a range."""
-    mod, created, _, _ = numbers_of(row)
+    mod, created, _, _ = decode_head(row)
     return _revisions_pass(request, mod, created)
 
 

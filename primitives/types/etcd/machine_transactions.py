@@ -29,12 +29,12 @@ from quorate.primitives.replicated.versions import (
 from quorate.primitives.types.etcd import machine_leases as etcd_leases
 from quorate.primitives.types.etcd import machine_revisions as etcd_revisions
 from quorate.primitives.types.etcd.machine_entries import (
+    decode_head,
     encode_entry,
     end_of,
     evaluate_check,
     is_empty,
     is_valid_bound,
-    numbers_of,
     read_range,
 )
 from quorate.primitives.types.etcd.machine_verdicts import Verdicts, make_emptiness_check
@@ -358,7 +358,7 @@ class _WriteRunner(_ReadRunner):
         created, version = self._revision, 0
         result = b""
         if row is not None:
-            _, created, version, old_lease = numbers_of(row)
+            _, created, version, old_lease = decode_head(row)
             if flags & EtcdFlag.KEEP_VALUE:
                 value = value_of(ctx, row)
             if flags & EtcdFlag.KEEP_LEASE:
@@ -414,7 +414,7 @@ class _WriteRunner(_ReadRunner):
         self.has_changed = True
         return U64.pack(TOO_MANY_TO_COUNT)
 
-    def conclude(self) -> int:
+    def finish_revision(self) -> int:
         """Starts the next revision if a step has changed something, and emits the END event if needed.
         Returns the key space's revision."""
         if not self.has_changed:
@@ -438,7 +438,7 @@ def run_single_put(ctx: Context, key: bytes, value: bytes, lease: int) -> bytes:
     revision = etcd_revisions.advance(ctx)
     created, version = revision, 0
     if row is not None:
-        _, created, version, _ = numbers_of(row)
+        _, created, version, _ = decode_head(row)
     put(ctx, key, row, HEAD.pack(revision, created, version + 1, lease), value)
     return U64.pack(revision) + _SINGLE_PUT_OUTCOME
 
@@ -465,7 +465,7 @@ def transact(ctx: Context, transaction: EtcdTransaction, verdicts: Verdicts | No
             raise _scan_limit_error(was_cleaning, _SCANNED_MAX) from None
         text = f"the transaction removes more than {LARGE_REMOVALS_MAX} large ranges: remove fewer at a time"
         raise Refused(text, Code.TOO_LARGE) from None
-    return U64.pack(runner.conclude()) + outcome
+    return U64.pack(runner.finish_revision()) + outcome
 
 
 def read(view: View, transaction: EtcdTransaction, verdicts: Verdicts | None = None) -> bytes:

@@ -228,7 +228,7 @@ class Kv(PinnedHandle[V]):
         sought = SoughtValue(self._codec, check.value)
         # Read the stored encoding first. A retry is not possible, since a failed check runs the `otherwise`
         # steps.
-        if sought.has_forms:
+        if sought.has_other_encodings:
             args = [encode_key(check.key), 0]
             answer = await call_outside_transaction(
                 self._port, lambda: self._port.query(self._ref, QueryOp.GET, args)

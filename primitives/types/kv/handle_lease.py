@@ -31,7 +31,7 @@ class LeaseLike(Protocol):
         """The lease's number."""
 
 
-def number_of(lease: LeaseLike | int | None) -> int:
+def to_lease_number(lease: LeaseLike | int | None) -> int:
     """Returns the number of a lease, given as a lease object or as an int, and 0 for None. Raises TypeError
     for anything else."""
     if lease is None:

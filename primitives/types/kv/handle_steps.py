@@ -13,7 +13,7 @@ from quorate.primitives.handles.ranges import Bounds
 from quorate.primitives.handles.values import Codec
 from quorate.primitives.public import publish
 from quorate.primitives.types.kv.handle_entry import KvEntry as KvEntry
-from quorate.primitives.types.kv.handle_lease import LeaseLike, number_of
+from quorate.primitives.types.kv.handle_lease import LeaseLike, to_lease_number
 from quorate.primitives.types.kv.machine import HEAD, READ_MAX, STEPS_MAX, Step
 from quorate.primitives.wire.codec import Key, Value, encode_key, read_key
 from quorate.primitives.wire.limits import VALUE_BYTES_MAX
@@ -175,7 +175,7 @@ def _encode_check(check: Check, expected: bytes) -> list[EncodedStep]:
         if number is not None:
             conditions.append((kind + relation, key, b"", check_revision(number, name), b""))
     if check.lease is not None:
-        conditions.append((Step.LEASE + relation, key, b"", number_of(check.lease), b""))
+        conditions.append((Step.LEASE + relation, key, b"", to_lease_number(check.lease), b""))
     if not conditions:
         raise ValueError(f"{check!r} says nothing: give exists, value, revision, created, changes or lease")
     return conditions
@@ -183,7 +183,7 @@ def _encode_check(check: Check, expected: bytes) -> list[EncodedStep]:
 
 def _encode_step(codec: Codec, step: AnyStep) -> EncodedStep:
     if isinstance(step, Put):
-        return Step.PUT, encode_key(step.key), b"", number_of(step.lease), codec.encode(step.value)
+        return Step.PUT, encode_key(step.key), b"", to_lease_number(step.lease), codec.encode(step.value)
     if not isinstance(step, Remove | Get):
         raise TypeError(f"{step!r} is no step of its own")
     kind = Step.DELETE if isinstance(step, Remove) else Step.GET

@@ -167,7 +167,7 @@ class List(PinnedHandle[V]):
         """Finds the first element that equals ``value``, from the index ``start`` on. Returns its index, and
         the id of the event that set it. Returns None if there is no such element."""
         sought = SoughtValue(self._codec, value)
-        if sought.has_forms:
+        if sought.has_other_encodings:
             return await self._find_by_scanning(sought, start, read)
         while True:
             answer = await self._port.query(self._ref, QueryOp.FIND, [start], sought.encoded, read=read)

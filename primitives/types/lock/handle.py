@@ -30,7 +30,7 @@ from quorate.primitives.handles.holding import Acquirer, Fence, Held, Holder
 from quorate.primitives.handles.marks import READ, WRITE, single_request
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.public import publish
-from quorate.primitives.types.lock.machine import HOLDING, LockMachine, Op, QueryOp
+from quorate.primitives.types.lock.machine import HOLDER_LAYOUT, LockMachine, Op, QueryOp
 from quorate.primitives.wire.durations import Duration, to_ttl_ms
 from quorate.primitives.wire.ids import Revision
 from quorate.primitives.wire.records import U64, Answer
@@ -225,7 +225,7 @@ class Lock(Handle, Acquirer[Grant]):
         answer = await self._port.query(self._ref, QueryOp.HOLDER, [], read=read or self._read)
         if answer is None or answer.code != Code.OK:
             return None
-        return Holder(*HOLDING.unpack(answer.result))
+        return Holder(*HOLDER_LAYOUT.unpack(answer.result))
 
     @single_request(READ)
     async def waiting(self, *, read: ReadLevel | None = None) -> int:

@@ -49,7 +49,7 @@ from quorate.primitives.wire.together import format_name
 
 SAVE_EVERY: Final = 100
 """A busy consumer saves its position after this many entries."""
-HELD_BACK_MAX: Final = 1000
+UNSAVED_LAG_WARNING: Final = 1000
 """A consumer logs a warning when it has read this many entries beyond an entry that is still being
 processed."""
 
@@ -351,7 +351,7 @@ class _TailIterator(AsyncIterator[LogEntry]):
                 del in_work[caller]
             else:
                 first = min(first, entry.index)
-        if index - first >= HELD_BACK_MAX and not self._has_warned:
+        if index - first >= UNSAVED_LAG_WARNING and not self._has_warned:
             self._has_warned = True
             self._log._port._warn(
                 f"a consumer of the log {format_name(self._log._ref.name)} cannot save a position past the"

@@ -45,5 +45,7 @@ def _installed_with(package: str) -> set[str]:
 
     distributions = packages_distributions()
     return {
-        name for name, theirs in distributions.items() if set(theirs) & set(distributions.get(package, ()))
+        name
+        for name, providers in distributions.items()
+        if set(providers) & set(distributions.get(package, ()))
     }

@@ -55,7 +55,7 @@ COMPARED_MAX: Final = 100
 """The limit on how many stored values a put compares with its own value, to find a duplicate in another
 encoding. The put compares only the key's oldest values. Without a limit, filling a key would take quadratic
 time."""
-_KEYS_AT_ONCE: Final = 64
+_CONCURRENT_LOOKUPS_MAX: Final = 64
 
 
 def _decode_key(row_key: bytes) -> Any:
@@ -214,26 +214,28 @@ class Multimap(WatchedHandle, Generic[V]):
             SoughtValue(self._codec, value, normal=True),
             read or self._read,
         )
-        if not self._has_forms(sought):
+        if not self._has_other_encodings(sought):
             return await self._contains(encoded_key, sought.encoded, level)
 
         async def find() -> bytes | None:
             if await self._contains(encoded_key, sought.encoded, level):
                 return sought.encoded
-            return await self._find_form(encoded_key, sought, level)
+            return await self._find_stored_encoding(encoded_key, sought, level)
 
         if self._port.gathering.step is None:
             return await find() is not None
         stored_form = await call_outside_transaction(self._port, find)
         return await self._contains(encoded_key, stored_form or sought.encoded, level)
 
-    def _has_forms(self, sought: SoughtValue) -> bool:
+    def _has_other_encodings(self, sought: SoughtValue) -> bool:
         """Whether an equal value could be stored in another encoding. Never true without ``type=``: then only
         the order of dict keys can differ, and the state machine ignores that."""
-        return self._codec is not PLAIN and sought.has_forms
+        return self._codec is not PLAIN and sought.has_other_encodings
 
-    async def _find_form(self, encoded_key: bytes, sought: SoughtValue, level: ReadLevel) -> bytes | None:
-        if self._has_forms(sought):
+    async def _find_stored_encoding(
+        self, encoded_key: bytes, sought: SoughtValue, level: ReadLevel
+    ) -> bytes | None:
+        if self._has_other_encodings(sought):
             async for stored in _Values(self._port, self._ref, encoded_key, level, bytes):
                 if sought.matches(stored):
                     return bytes(stored)
@@ -245,7 +247,7 @@ class Multimap(WatchedHandle, Generic[V]):
         bodies = [sought.encoded for _, sought in pairs]
         by_key: dict[bytes, list[int]] = {}
         for index, (encoded_key, sought) in enumerate(pairs):
-            if self._has_forms(sought):
+            if self._has_other_encodings(sought):
                 by_key.setdefault(encoded_key, []).append(index)
 
         async def match_stored_forms(encoded_key: bytes) -> None:
@@ -263,8 +265,8 @@ class Multimap(WatchedHandle, Generic[V]):
         lookups = [partial(match_stored_forms, data) for data in by_key]
 
         async def run_lookups() -> None:
-            for start in range(0, len(lookups), _KEYS_AT_ONCE):
-                await run_concurrently(lookups[start : start + _KEYS_AT_ONCE])
+            for start in range(0, len(lookups), _CONCURRENT_LOOKUPS_MAX):
+                await run_concurrently(lookups[start : start + _CONCURRENT_LOOKUPS_MAX])
 
         if lookups:
             await call_outside_transaction(self._port, run_lookups)
@@ -286,7 +288,7 @@ class Multimap(WatchedHandle, Generic[V]):
         """Adds ``value`` after the other values of ``key``. Returns False if the key already had it; then
         nothing changes."""
         encoded_key, sought = encode_key(key), SoughtValue(self._codec, value, normal=True)
-        if self._has_forms(sought):
+        if self._has_other_encodings(sought):
             async with hold_write_order(self._port, self._ref):
                 (body,) = await self._choose_encodings([(encoded_key, sought)])
         else:
@@ -318,7 +320,7 @@ class Multimap(WatchedHandle, Generic[V]):
             self._port,
             lambda form: ([encoded_key], form),
             partial(self._port.command, self._ref, Op.REMOVE, key=encoded_key),
-            partial(self._find_form, encoded_key, sought, LINEARIZABLE),
+            partial(self._find_stored_encoding, encoded_key, sought, LINEARIZABLE),
         )
 
     async def remove_all(self, key: Key) -> int:

@@ -75,7 +75,7 @@ class QueryOp:
 
 
 _STATE_TABLE: Final = 0
-_ELEMENTS: Final = 1
+_ELEMENTS_TABLE: Final = 1
 """The table of elements. It maps an 8-byte index to the id of the event that holds the element's value."""
 _WAIT_QUEUE: Final = WaitQueue(2)
 
@@ -128,7 +128,7 @@ def advance_state_row(row: bytes, revision: int) -> bytes:
 
 def _find_first(view: View, state: _State) -> tuple[bytes, bytes]:
     """Returns the index and event id of the first element. The queue must not be empty."""
-    elements, head = view.view(_ELEMENTS), U64.pack(state.head)
+    elements, head = view.view(_ELEMENTS_TABLE), U64.pack(state.head)
     event_id = elements.get(head)
     if event_id is not None:  # The usual case; a scan would have to read the store.
         return head, event_id
@@ -147,13 +147,13 @@ def _load_value(view: View, event_id: bytes) -> bytes:
 
 def _append(ctx: Context, index: bytes, value: bytes) -> None:
     event_id = ctx.emit(EventKind.PUT, index, value, kept=True)
-    ctx.table(_ELEMENTS).put(index, event_id)
+    ctx.table(_ELEMENTS_TABLE).put(index, event_id)
 
 
 def _pop_first(ctx: Context, state: _State) -> tuple[_State, Result]:
     """Removes the first element. Returns the new state and the answer. The queue must not be empty."""
     index, event_id = _find_first(ctx, state)
-    ctx.table(_ELEMENTS).delete(index)
+    ctx.table(_ELEMENTS_TABLE).delete(index)
     ctx.emit(EventKind.REMOVED, index, previous=event_id)
     state = state._replace(head=U64.unpack(index)[0] + 1, size=state.size - 1)
     return state, (Code.OK, index + _load_value(ctx, event_id))
@@ -346,7 +346,7 @@ class QueueMachine(Machine):
             if type(after) is not bytes or len(after) not in (0, U64.size):
                 return BAD_ARGS
             start = max(U64.pack(state.head), after + b"\x00" if after else b"")
-            rows = view.view(_ELEMENTS).scan(start)
+            rows = view.view(_ELEMENTS_TABLE).scan(start)
             page_rows = ((index, id[:8] + _load_value(view, id) if values else b"") for index, id in rows)
             return Code.OK, encode_page(page_rows, rows_max, PAGE_BYTES_MAX)
         if args or body:
@@ -366,7 +366,7 @@ class QueueMachine(Machine):
         if payload == _SERVE_TIMER:
             _serve_waiters(ctx, state)
             return
-        elements = ctx.table(_ELEMENTS)
+        elements = ctx.table(_ELEMENTS_TABLE)
         cleared_rows = list(islice(elements.scan(b"", U64.pack(state.cleared)), SLICE_ROWS))
         for index, event_id in cleared_rows:
             elements.delete(index)

@@ -38,7 +38,7 @@ from quorate.primitives.wire.operations import (
 from quorate.primitives.wire.pages import encode_page
 from quorate.primitives.wire.records import U32
 
-MANY_MAX: Final = 200
+BATCH_ELEMENTS_MAX: Final = 200
 """The most elements in one command. Each element touches up to five rows, including its timer."""
 
 
@@ -103,7 +103,7 @@ def _add_all(ctx: Context, args: list[Any]) -> Result:
     if not args or not is_int_within(args[0], 0, TTL_MS_MAX):
         return BAD_ARGS
     ttl_ms, *elements = args
-    if len(elements) > MANY_MAX:
+    if len(elements) > BATCH_ELEMENTS_MAX:
         return TOO_LARGE
     if not all(map(is_key, elements)):
         return BAD_KEY
@@ -111,7 +111,7 @@ def _add_all(ctx: Context, args: list[Any]) -> Result:
 
 
 def _discard_all(ctx: Context, args: list[Any]) -> Result:
-    if len(args) > MANY_MAX:
+    if len(args) > BATCH_ELEMENTS_MAX:
         return TOO_LARGE
     if not all(map(is_key, args)):
         return BAD_KEY
@@ -122,7 +122,7 @@ def _retain(ctx: Context, args: list[Any]) -> Result:
     if len(args) < 2:
         return BAD_ARGS
     after, upto, *elements = args
-    if len(elements) > MANY_MAX:
+    if len(elements) > BATCH_ELEMENTS_MAX:
         return TOO_LARGE
     if not all(is_key(bound) or bound == b"" for bound in (after, upto)) or not all(map(is_key, elements)):
         return BAD_KEY
@@ -131,14 +131,14 @@ def _retain(ctx: Context, args: list[Any]) -> Result:
     last_examined = after
     removed = 0
     rows = entries.scan_after(ctx, incarnation, after, values=False)
-    batch = [element for element, _ in islice(rows, MANY_MAX)]
+    batch = [element for element, _ in islice(rows, BATCH_ELEMENTS_MAX)]
     for element in batch:
         if upto and element > upto:
             return Code.OK, U32.pack(removed)
         last_examined = element
         if element not in kept:
             removed += _discard(ctx, element)
-    resume_after = last_examined if len(batch) == MANY_MAX and last_examined != upto else b""
+    resume_after = last_examined if len(batch) == BATCH_ELEMENTS_MAX and last_examined != upto else b""
     return Code.OK, U32.pack(removed) + resume_after
 
 
@@ -182,14 +182,14 @@ class SetMachine(Machine):
                 "ADD_ALL",
                 TTL,
                 each=(_ELEMENT,),
-                most=MANY_MAX,
+                most=BATCH_ELEMENTS_MAX,
                 space=Space.TAKES,
                 answer="u32: how many are new",
             ),
             Op.DISCARD_ALL: Operation(
                 "DISCARD_ALL",
                 each=(LOOKUP_KEY,),
-                most=MANY_MAX,
+                most=BATCH_ELEMENTS_MAX,
                 space=Space.FREES,
                 answer="u32: how many were there",
             ),
@@ -198,7 +198,7 @@ class SetMachine(Machine):
                 AFTER_KEY,
                 Bytes("up to", 0, ENCODED_KEY_BYTES_MAX),
                 each=(LOOKUP_KEY,),
-                most=MANY_MAX,
+                most=BATCH_ELEMENTS_MAX,
                 space=Space.FREES,
                 doc="The elements are in order",
                 answer="u32: how many were removed; then the element to go on after, if any",

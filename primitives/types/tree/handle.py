@@ -23,7 +23,7 @@ from quorate.primitives.types.map.handle import Entry, entry_of_row, value_of_ro
 from quorate.primitives.types.tree.machine import (
     DEPTH_MAX,
     HAS_CHILDREN,
-    PARENT_ENDS,
+    PARENT_SESSION_BOUND,
     TOP,
     Flag,
     Op,
@@ -180,7 +180,7 @@ class Tree(WatchedHandle, Generic[V]):
             return answer
         if answer.result:
             parent_path = path.rpartition("/")[0]
-            if answer.result == PARENT_ENDS:
+            if answer.result == PARENT_SESSION_BOUND:
                 raise NoParent(f"a node above {path!r} ends with a session, and has no children")
             raise NoParent(f"{parent_path!r} does not exist: create it first, or use recursive=True")
         return None

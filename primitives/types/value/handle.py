@@ -16,7 +16,7 @@ from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
 from quorate.primitives.handles.watching import PinnedHandle, Watch
 from quorate.primitives.public import publish
 from quorate.primitives.replicated import entries
-from quorate.primitives.types.map.handle import Entry, find_form
+from quorate.primitives.types.map.handle import Entry, find_matching_bytes
 from quorate.primitives.types.value.machine import Flag, Op, QueryOp, ValueMachine
 from quorate.primitives.wire.durations import Duration, to_ttl_ms
 from quorate.primitives.wire.limits import VALUE_BYTES_MAX
@@ -174,11 +174,13 @@ class Value(PinnedHandle[V]):
             self._port,
             lambda form: ([ttl_ms, len(form), old is None], form + body),
             partial(self._port.command, self._ref, Op.COMPARE_AND_SET),
-            partial(self._find_form, sought),
+            partial(self._fetch_matching_bytes, sought),
         )
 
-    async def _find_form(self, sought: SoughtValue) -> bytes | None:
-        return find_form(sought, await self._port.query(self._ref, QueryOp.GET, [], read=LINEARIZABLE))
+    async def _fetch_matching_bytes(self, sought: SoughtValue) -> bytes | None:
+        return find_matching_bytes(
+            sought, await self._port.query(self._ref, QueryOp.GET, [], read=LINEARIZABLE)
+        )
 
     @overload
     async def compute(

@@ -22,8 +22,8 @@ func (h *Client) Reach(ctx context.Context) error {
 
 var methodClient_Exists = method{path: "/quorate.v1.ClientService/Exists", reads: true, options: []parameter{{"WithNamespace", 3, "str"}}}
 
-// Exists: whether a primitive of this name exists, whatever its type. A primitive counts until its deletion
-// is complete.
+// Exists: whether a primitive of this name exists, whatever its type. A primitive that is being deleted still
+// exists until the deletion is complete.
 //
 // Options: [WithNamespace].
 func (h *Client) Exists(ctx context.Context, name string, options ...Option) (bool, error) {
@@ -40,9 +40,9 @@ var methodClient_Primitives = method{path: "/quorate.v1.ClientService/Primitives
 // WithPrefix selects names that begin with it, and WithType a single type, such as "map". Names are fetched
 // in pages, so changes during the listing may be missing.
 //
-// WithTogether selects the primitives of that key. The Name of such a primitive begins with its key and the
-// character U+001F, and the client opens it by that name, too. WithTogether and own_name of an item have the
-// two parts.
+// WithTogether selects the primitives that have this co-location key. The Name of such a primitive begins
+// with its key and the character U+001F. The client can also open the primitive by that full name. An item's
+// WithTogether attribute is the key, and its own_name is the rest of the name.
 //
 // Fails with [ErrInvalidArgument] for an unknown type.
 //
@@ -66,8 +66,8 @@ func (h *Client) Namespaces(ctx context.Context) iter.Seq2[Namespace, error] {
 
 var methodClient_DeleteNamespace = method{path: "/quorate.v1.ClientService/DeleteNamespace"}
 
-// DeleteNamespace deletes all primitives of a namespace, each as by its Delete, and returns how many. The
-// default namespace is "". Quotas of the namespace, and rights for it, stay.
+// DeleteNamespace deletes all primitives of a namespace, each as by its Delete, and returns how many it
+// deleted. The default namespace is "". The namespace's quotas and access rights are kept.
 //
 // The deletion is not atomic. If the call is cancelled or fails, call it again to delete the rest. Primitives
 // that programs create meanwhile may stay, and so do those that the user may not read.
@@ -75,18 +75,19 @@ var methodClient_DeleteNamespace = method{path: "/quorate.v1.ClientService/Delet
 // Fails with [ErrPermissionDenied] at the first primitive for which the user lacks the right admin.
 //
 // Deleting a held primitive, here or by its Delete, notifies its holders within half a second. A holder gives
-// up its hold when it releases its grant, and at the latest when its lease has no time left. A caller that
-// deletes what it has acquired itself gives up its hold by deleting, even if it has passed the grant on.
-// Waiting calls keep waiting, in a new order. They create the name again with its initial settings, so a
-// semaphore forgets a Resize.
+// up its hold when it releases its grant, and at the latest when its lease has no time left. If the deleting
+// caller has acquired the primitive itself, the deletion releases that hold, even if the caller has passed
+// the grant on. Waiting calls keep waiting, but their order may change. They create the primitive again with
+// its initial settings, so a semaphore loses the effect of a Resize.
 //
-// Until the holders of a lock, semaphore or election have let go, TryAcquire gets nothing, Resize fails with
-// [ErrOverloaded], and calls with other settings or of another type wait. Until those of a map or group have,
-// no key can be locked, no member joins, and writes to a partitioned map may wait. The name of a work queue,
-// barrier or key space is free at once.
+// Until the holders of a lock, semaphore or election have released it, TryAcquire returns nothing, Resize
+// fails with [ErrOverloaded], and calls with other settings or of another type wait. Until the holders of a
+// map or group have released their holds, no key can be locked, no member can join, and writes to a
+// partitioned map may wait. The name of a work queue, barrier or key space is free at once.
 //
-// All this needs feature level 8. A client is notified for at most 16,384 primitives that it holds, and 256
-// co-located ones. It keeps any others until it releases them.
+// All this needs feature level 8. A client gets deletion notices for at most 16,384 primitives that it holds,
+// and for at most 256 co-located primitives. Beyond these limits it gets no notice, and keeps its hold until
+// it releases the grant.
 func (h *Client) DeleteNamespace(ctx context.Context, namespace string) (int64, error) {
 	s := newStep(&h.handle, &methodClient_DeleteNamespace, nil, getInt)
 	putStr(&s.writer, 2, namespace)
@@ -97,11 +98,11 @@ var methodClient_Transact = method{path: "/quorate.v1.ClientService/Transact", t
 
 // Locks: several locks, acquired all or none.
 //
-// Every client acquires them in the order of their names, whatever the order in the call, so callers never
-// wait for each other in a circle. While a call waits for one lock, it holds those before it. Programs that
-// hold one of them and then acquire another by itself must keep to that order, too.
+// Every client acquires the locks in the order of their names, whatever the order in the call, so callers
+// never wait for each other in a circle. While a call waits for one lock, it holds the locks whose names sort
+// earlier. A program that acquires several of these locks in separate calls must use the same order.
 //
-// They are the same locks as those of client.lock.
+// A name refers to the same lock here as in client.lock.
 type Locks struct{ handle }
 
 // Locks: returns a [Locks], without I/O.
@@ -192,12 +193,12 @@ func (h *HeldLocks) ReleaseContext(ctx context.Context) (bool, error) {
 // Listings, watches and GetMany continue, and return an [ErrUnreadable] in place of the value or key. Such an
 // entry can be removed, and its value replaced, like any other.
 //
-// A map has 16 partitions, unless WithPartitions (1 to 1,024) or WithPinned (one) says otherwise when it is
-// created. Each entry lives in one of them, by its key's hash. Calls about one entry are linearizable. A call
-// about several entries is atomic within a partition at most.
+// A map has 16 partitions by default. When the map is created, WithPartitions can choose from 1 to 1,024, and
+// WithPinned chooses a single partition. The hash of an entry's key selects its partition. Calls about one
+// entry are linearizable. A call about several entries is atomic within a partition at most.
 //
-// TTL is a time to live, above 0. It counts by the cluster's replicated time: an entry never expires early,
-// but may be seen a little longer. That time stands still while the cluster is down.
+// TTL is a time to live, above 0. It is measured on the cluster's replicated clock. An entry never expires
+// early, but may stay visible a little longer. That clock stands still while the cluster is down.
 //
 // An entry put with WithSession lives as long as this client's session. It disappears for all clients when
 // this client is closed or loses its lease with the entry's group; watches then report expired. The client
@@ -294,9 +295,9 @@ func (h MapSteps[K, V]) Check(key K, revision int64) *Step[bool] {
 
 // Check returns whether the entry's value has revision, where 0 means that there is no entry.
 //
-// As a step of a transaction, it fails the transaction if the revision differs. That makes the other steps
-// conditional on an entry that was only read. It changes nothing, causes no event, and needs only the right
-// to read. Needs feature level 15.
+// As a step of a transaction, it fails the transaction if the revision differs. So the other steps can depend
+// on an entry that the transaction does not write. The check changes nothing, causes no event, and needs only
+// the right to read. Needs feature level 15.
 func (h Map[K, V]) Check(ctx context.Context, key K, revision int64) (bool, error) {
 	return h.Step().Check(key, revision).run(ctx)
 }
@@ -346,7 +347,8 @@ func (h MapSteps[K, V]) PutIfAbsent(key K, value V, options ...Option) *Step[boo
 	return s
 }
 
-// PutIfAbsent sets the entry if there is none. Returns whether it did. WithKeepLifetime makes no difference.
+// PutIfAbsent sets the entry if the key has no entry yet. Returns whether it did. WithKeepLifetime has no
+// effect here.
 //
 // Options: [WithTTL] ([Forever]: never), [WithSession], [WithKeepLifetime].
 func (h Map[K, V]) PutIfAbsent(ctx context.Context, key K, value V, options ...Option) (bool, error) {
@@ -382,11 +384,11 @@ func (h MapSteps[K, V]) CompareAndSet(key K, old V, new V, options ...Option) *S
 	return s
 }
 
-// CompareAndSet sets the entry to new if there is one and its value is old. Returns whether it did. Both
-// values together may have 1 MiB encoded.
+// CompareAndSet sets the entry to new if it exists and its value is old. Returns whether it did. The two
+// encoded values together may have at most 1 MiB.
 //
-// It finds an equal value in any stored form, such as a dict in another order. If the stored bytes differ
-// from the encoding of old, the call can take two more round trips.
+// An equal value matches even if it is stored in another form, such as a dict with its keys in another order.
+// If the stored bytes differ from the encoding of old, the call can take two more round trips.
 //
 // Options: [WithTTL] ([Forever]: never), [WithSession], [WithKeepLifetime].
 func (h Map[K, V]) CompareAndSet(ctx context.Context, key K, old V, new V, options ...Option) (bool, error) {
@@ -402,8 +404,8 @@ func (h MapSteps[K, V]) Remove(key K, options ...Option) *Step[bool] {
 	return s
 }
 
-// Remove removes the entry if there is one. With WithValue or WithRevision, only if the entry has them.
-// Returns whether it did. Values are compared as by CompareAndSet.
+// Remove removes the entry, and returns whether it did. If WithValue or WithRevision is given, the entry is
+// removed only if it has that value or revision. Values are compared as by CompareAndSet.
 //
 // Options: [WithRevision], [WithValue].
 func (h Map[K, V]) Remove(ctx context.Context, key K, options ...Option) (bool, error) {
@@ -457,7 +459,8 @@ func (h MapSteps[K, V]) SetTTL(key K, ttl time.Duration) *Step[bool] {
 // SetTTL lets the entry expire ttl seconds from now, or never with [Forever], and keeps its value. Returns
 // false if there is no entry.
 //
-// The entry gets a new revision, watches report a Put, and an entry of a session no longer ends with it.
+// The entry gets a new revision, watches report a Put, and an entry that was bound to a session becomes
+// independent of that session.
 func (h Map[K, V]) SetTTL(ctx context.Context, key K, ttl time.Duration) (bool, error) {
 	return h.Step().SetTTL(key, ttl).run(ctx)
 }
@@ -472,11 +475,13 @@ func (h MapSteps[K, V]) Increment(key K, options ...Option) *Step[int64] {
 }
 
 // Increment adds WithN, which may be negative, to the entry's int and returns the sum. A missing entry counts
-// as 0; without WithCreate it fails with [ErrNotFound]. Fails with [ErrInvalidArgument] if the value is not
-// an int, and [ErrOverflowRefused] if the sum is beyond 64 bits; then nothing changes.
+// as 0. If WithCreate is false, a missing entry fails with [ErrNotFound] instead. Fails with
+// [ErrInvalidArgument] if the value is not an int, and [ErrOverflowRefused] if the sum is beyond 64 bits;
+// then nothing changes.
 //
-// Without WithTTL or WithSession, the entry keeps its expiry or session. WithTTL starts again with each call.
-// For a rate limit, add WithKeepLifetime: then only the call that creates the entry starts it.
+// Without WithTTL or WithSession, the entry keeps its expiry or session. Each call with WithTTL restarts the
+// time to live. For a rate limit, add WithKeepLifetime: then the time to live is set only by the call that
+// creates the entry.
 //
 // Options: [WithN] (Default: 1), [WithCreate] (Default: true), [WithTTL] ([Forever]: never), [WithSession],
 // [WithKeepLifetime].
@@ -494,8 +499,9 @@ func (h MapSteps[K, V]) AddOnce(key K, member K, options ...Option) *Step[Added]
 	return s
 }
 
-// AddOnce adds 1 to the entry's int, unless the entry has counted member before. So it counts the parts of a
-// job that are done, even if a part reports twice. A member is a str, bytes or int, like a key.
+// AddOnce adds 1 to the entry's int, unless the entry has counted member before. For example, it can count
+// the finished parts of a job correctly even if a part reports twice. A member is a str, bytes or int, like a
+// key.
 //
 // A missing entry counts as 0. A new member sets the entry's lifetime as Increment does. The entry forgets
 // its members when it is removed, expires or is put again. Fails with [ErrInvalidArgument] if the value is
@@ -532,8 +538,9 @@ func (h MapSteps[K, V]) WaitForChange(revisions map[K]int64) *Step[map[K]*Entry[
 	return s
 }
 
-// WaitForChange waits until at least one key no longer has the revision that is given for it, where 0 means
-// no entry. Returns the keys that it found changed, each with its entry, or nothing if that is gone.
+// WaitForChange waits until at least one key's revision differs from the revision given in revisions.
+// Revision 0 means that the key has no entry. Returns each changed key with its entry, or with nothing if the
+// entry is gone.
 //
 // It returns at once if a key has changed already, so no change between two calls is missed. It watches keys
 // as WaitFor does.
@@ -578,8 +585,8 @@ func (h MapSteps[K, V]) GetMany(keys []K, options ...Option) *Step[map[K]V] {
 	return s
 }
 
-// GetMany returns the values of those keys that have entries. Each page of up to 1,000 keys and 256 KiB of
-// one partition is read atomically.
+// GetMany returns the values of the keys that have entries. The keys are read in pages, and each page is read
+// atomically. A page holds up to 1,000 keys and 256 KiB from one partition.
 //
 // Options: [WithRead].
 func (h Map[K, V]) GetMany(ctx context.Context, keys []K, options ...Option) (map[K]V, error) {
@@ -595,9 +602,9 @@ func (h MapSteps[K, V]) PutMany(items map[K]V, options ...Option) *Step[struct{}
 	return s
 }
 
-// PutMany sets all these entries, many in one command. A command sets up to 160 entries and 1 MiB of one
-// partition, and is atomic. With WithSession or WithKeepLifetime, it sets up to 80. If the call fails, some
-// commands may have taken effect.
+// PutMany sets all these entries, in batches. Each batch is one atomic command, and holds up to 160 entries
+// and 1 MiB for one partition. With WithSession or WithKeepLifetime, a batch holds up to 80 entries. If the
+// call fails, some batches may have taken effect.
 //
 // Options: [WithTTL] ([Forever]: never), [WithSession], [WithKeepLifetime].
 func (h Map[K, V]) PutMany(ctx context.Context, items map[K]V, options ...Option) error {
@@ -606,9 +613,10 @@ func (h Map[K, V]) PutMany(ctx context.Context, items map[K]V, options ...Option
 
 var methodMap_Items = method{path: "/quorate.v1.MapService/Items", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
-// Items iterates over keys and values, in no particular order. Each page of up to 1,000 entries and 256 KiB
-// of one partition is read atomically. An entry that exists throughout comes exactly once; one that is put or
-// removed meanwhile may be missing.
+// Items iterates over keys and values, in no particular order. The entries are read in pages, and each page
+// is read atomically. A page holds up to 1,000 entries and 256 KiB from one partition. An entry that exists
+// during the whole iteration is yielded exactly once. An entry that is put or removed meanwhile may be
+// missing.
 //
 // Options: [WithRead].
 func (h Map[K, V]) Items(ctx context.Context, options ...Option) iter.Seq2[Pair[K, V], error] {
@@ -640,8 +648,8 @@ var methodMap_Watch = method{path: "/quorate.v1.MapService/Watch", position: 2, 
 
 // Watch watches the changes from now on.
 //
-// - "key" or "prefix" limit the events to a key, or to keys of that type with this prefix. Events that
-// concern all keys always come.
+// - "key" or "prefix" limit the events to a key, or to keys that have the prefix's type and start with the
+// prefix. Events that concern all keys always come.
 //
 // - "position" continues where another watch stopped, or after what a client has seen.
 //
@@ -650,11 +658,11 @@ var methodMap_Watch = method{path: "/quorate.v1.MapService/Watch", position: 2, 
 //
 // - "previous" adds the values that were replaced.
 //
-// - "progress" adds a "progress" event after the listing, even if that is empty, and, at most once a second,
-// when "position" has moved on without an event.
+// - "progress" adds a "progress" event after the listing, even if the listing is empty. It also adds one, at
+// most once a second, when "position" has advanced without an event.
 //
-// A watch does not create the primitive. If there is none, it waits for its creation and begins with the
-// first event.
+// A watch does not create the primitive. If the primitive does not exist, the watch waits until it is
+// created, and begins with the first event.
 //
 // Options: [WithKey], [WithPrefix], [After], [WithInitial], [WithPrevious], [WithProgress].
 func (h Map[K, V]) Watch(ctx context.Context, options ...Option) iter.Seq2[MapEvent[K, V], error] {
@@ -685,10 +693,11 @@ func (h MapSteps[K, V]) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
-// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
-// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
-// background. Fails with [ErrTypeMismatch] if the name has another type.
+// Clients that hold a lock or another grant of the primitive lose it. Other clients get no new grant until
+// those holders have released theirs. The deletion of a map or a group waits for those releases. Watches
+// raise [ErrDeleted]. The next write creates a new primitive. Partitions are deleted one after the other. If
+// the call is cancelled, the deletion continues in the background. Fails with [ErrTypeMismatch] if the name
+// has another type.
 func (h Map[K, V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -747,8 +756,8 @@ func (h KeyLockSteps) Waiting(options ...Option) *Step[int64] {
 	return s
 }
 
-// Waiting returns how many calls wait for the lock. Calls of a client that is gone count until its session
-// ends.
+// Waiting returns the number of calls that are waiting for the lock. The calls of a disconnected client are
+// counted until its session ends.
 //
 // Options: [WithRead].
 func (h KeyLock) Waiting(ctx context.Context, options ...Option) (int64, error) {
@@ -803,8 +812,9 @@ func (h KeyGrantSteps) Check() *Step[bool] {
 
 // Check asks the cluster whether the grant is still held. Returns false if it is lost or released.
 //
-// Use it as a step of a transaction: the other steps then take effect only while it is held, however long the
-// program was paused. Checking first and writing afterwards leaves a gap. Needs feature level 13.
+// Use this method as a step of a transaction. The other steps then take effect only while the grant is held,
+// however long the program was paused. A separate check before a write is not safe, because the grant may be
+// lost in between. Needs feature level 13.
 func (h *KeyGrant) Check(ctx context.Context) (bool, error) {
 	return h.Step().Check().run(ctx)
 }
@@ -977,10 +987,11 @@ func (h CounterSteps) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
-// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
-// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
-// background. Fails with [ErrTypeMismatch] if the name has another type.
+// Clients that hold a lock or another grant of the primitive lose it. Other clients get no new grant until
+// those holders have released theirs. The deletion of a map or a group waits for those releases. Watches
+// raise [ErrDeleted]. The next write creates a new primitive. Partitions are deleted one after the other. If
+// the call is cancelled, the deletion continues in the background. Fails with [ErrTypeMismatch] if the name
+// has another type.
 func (h Counter) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -1002,11 +1013,13 @@ func (h Counter) Position(ctx context.Context) (Position, bool, error) {
 // Lock is a distributed mutex: it has one holder at a time among all clients of the cluster, first come,
 // first served.
 //
-// Only the fencing token, Grant.Token, protects a resource outside the cluster: send it along, and have the
-// resource reject lower tokens. For co-located data, write in a transaction with the grant's Check.
+// Only the fencing token, Grant.Token, protects a resource outside the cluster: send the token with each
+// request, and make the resource reject tokens below the highest that it has seen. For co-located data, write
+// in a transaction with the grant's Check.
 //
 // WithDelay protects resources that do not check tokens: if the client's session ends before the release, the
-// lock stays closed for this many seconds. A partitioned client has that time to notice.
+// lock stays closed for this many seconds. That gives a partitioned client time to notice that it has lost
+// the lock.
 //
 // The cluster removes a lock 30 to 60 seconds after its last use. Handles keep working and tokens keep
 // growing; only listings, Exists and positions show the removal.
@@ -1052,8 +1065,8 @@ func (h LockSteps) Waiting(options ...Option) *Step[int64] {
 	return s
 }
 
-// Waiting returns how many calls wait for the lock. Calls of a client that is gone count until its session
-// ends.
+// Waiting returns the number of calls that are waiting for the lock. The calls of a disconnected client are
+// counted until its session ends.
 //
 // Options: [WithRead].
 func (h Lock) Waiting(ctx context.Context, options ...Option) (int64, error) {
@@ -1083,10 +1096,11 @@ func (h LockSteps) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
-// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
-// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
-// background. Fails with [ErrTypeMismatch] if the name has another type.
+// Clients that hold a lock or another grant of the primitive lose it. Other clients get no new grant until
+// those holders have released theirs. The deletion of a map or a group waits for those releases. Watches
+// raise [ErrDeleted]. The next write creates a new primitive. Partitions are deleted one after the other. If
+// the call is cancelled, the deletion continues in the background. Fails with [ErrTypeMismatch] if the name
+// has another type.
 func (h Lock) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -1153,8 +1167,9 @@ func (h GrantSteps) Check() *Step[bool] {
 
 // Check asks the cluster whether the grant is still held. Returns false if it is lost or released.
 //
-// Use it as a step of a transaction: the other steps then take effect only while it is held, however long the
-// program was paused. Checking first and writing afterwards leaves a gap. Needs feature level 13.
+// Use this method as a step of a transaction. The other steps then take effect only while the grant is held,
+// however long the program was paused. A separate check before a write is not safe, because the grant may be
+// lost in between. Needs feature level 13.
 func (h *Grant) Check(ctx context.Context) (bool, error) {
 	return h.Step().Check().run(ctx)
 }
@@ -1188,11 +1203,12 @@ func (h *Grant) ReleaseContext(ctx context.Context) (bool, error) {
 // and the order of keys does not matter. A value that is unset reads as nothing.
 //
 // Other clients may store bytes that are not a valid value. Get and GetAndSet then raise [ErrUnreadable].
-// Entry and watches return it in place of the value. It can be set again and unset like any other.
+// Entry and watches return an [ErrUnreadable] in place of the value. An unreadable value can be set again or
+// unset like any other value.
 //
-// TTL is a time to live, above 0. It counts by the cluster's replicated time: a value never expires early,
-// but may be seen a little longer. That time stands still while the cluster is down. Setting it again without
-// TTL makes it permanent.
+// TTL is a time to live, above 0. It is measured on the cluster's replicated clock. A value never expires
+// early, but may stay visible a little longer. That clock stands still while the cluster is down. Setting the
+// value again without TTL makes it permanent.
 //
 // Every call waits for the cluster and fails with QuorateError if that fails. While the session lives, a
 // write takes effect exactly once, however often the client has to send it. Read sets the consistency level
@@ -1258,9 +1274,9 @@ func (h ValueSteps[V]) Check(revision int64) *Step[bool] {
 
 // Check returns whether the value has revision, where 0 means that it is unset.
 //
-// As a step of a transaction, it fails the transaction if the revision differs. That makes the other steps
-// conditional on a value that was only read. It changes nothing, causes no event, and needs only the right to
-// read. Needs feature level 15.
+// As a step of a transaction, it fails the transaction if the revision differs. So the other steps can depend
+// on a value that the transaction does not write. The check changes nothing, causes no event, and needs only
+// the right to read. Needs feature level 15.
 func (h Value[V]) Check(ctx context.Context, revision int64) (bool, error) {
 	return h.Step().Check(revision).run(ctx)
 }
@@ -1325,11 +1341,12 @@ func (h ValueSteps[V]) CompareAndSet(old V, new V, options ...Option) *Step[bool
 	return s
 }
 
-// CompareAndSet sets the value to new if it is old, where null also means unset. Returns whether it did. Both
-// values together may have 1 MiB encoded. To compare by revision, see Replace.
+// CompareAndSet sets the value to new if the current value is old. Returns whether it did. If old is nothing,
+// an unset value matches too. The two encoded values together may have at most 1 MiB. To compare by revision,
+// see Replace.
 //
-// It finds an equal value in any stored form, such as a dict in another order. If the stored bytes differ
-// from the encoding of old, the call can take two more round trips.
+// An equal value matches even if it is stored in another form, such as a dict with its keys in another order.
+// If the stored bytes differ from the encoding of old, the call can take two more round trips.
 //
 // Options: [WithTTL] ([Forever]: never).
 func (h Value[V]) CompareAndSet(ctx context.Context, old V, new V, options ...Option) (bool, error) {
@@ -1344,7 +1361,8 @@ func (h ValueSteps[V]) Unset(options ...Option) *Step[bool] {
 	return s
 }
 
-// Unset unsets the value; with WithRevision, only if the value still has it. Returns whether it did.
+// Unset unsets the value, and returns whether it did. If WithRevision is given, the value is unset only if it
+// still has that revision.
 //
 // Options: [WithRevision].
 func (h Value[V]) Unset(ctx context.Context, options ...Option) (bool, error) {
@@ -1385,10 +1403,11 @@ func (h ValueSteps[V]) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
-// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
-// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
-// background. Fails with [ErrTypeMismatch] if the name has another type.
+// Clients that hold a lock or another grant of the primitive lose it. Other clients get no new grant until
+// those holders have released theirs. The deletion of a map or a group waits for those releases. Watches
+// raise [ErrDeleted]. The next write creates a new primitive. Partitions are deleted one after the other. If
+// the call is cancelled, the deletion continues in the background. Fails with [ErrTypeMismatch] if the name
+// has another type.
 func (h Value[V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -1411,18 +1430,18 @@ func (h Value[V]) Position(ctx context.Context) (Position, bool, error) {
 //
 // Elements are str, bytes or int (64-bit), at most 1 KiB, like the keys of a map; 1 and "1" differ. Anything
 // else fails with [ErrInvalidArgument], or [ErrTooLarge], before it is sent. Other clients may store bytes
-// that are not a valid element. Listings and watches return a [ErrUnreadable] in their place, which Remove
-// accepts.
+// that are not a valid element. Listings and watches return a [ErrUnreadable] in place of such bytes. Remove
+// accepts that object.
 //
-// A set has 16 partitions, unless WithPartitions (1 to 1,024) or WithPinned (one) says otherwise when it is
-// created. Each element lives in one of them, by its hash. Calls about one element are linearizable. A call
-// about several elements is atomic within a partition at most.
+// A set has 16 partitions by default. When the set is created, WithPartitions can choose from 1 to 1,024, and
+// WithPinned chooses a single partition. The hash of an element selects its partition. Calls about one
+// element are linearizable. A call about several elements is atomic within a partition at most.
 //
-// TTL is a time to live, above 0. It counts by the cluster's replicated time: an element never expires early,
-// but may be seen a little longer. That time stands still while the cluster is down.
+// TTL is a time to live, above 0. It is measured on the cluster's replicated clock. An element never expires
+// early, but may stay visible a little longer. That clock stands still while the cluster is down.
 //
-// Watches report Put for each element that is added, or added again, Removed, expired and cleared. The
-// element is the event's key; there is no value.
+// Watches report the events Put, Removed, expired and cleared. Adding an element causes a Put, even if the
+// set already has it. The element is the event's key; there is no value.
 //
 // Every call waits for the cluster and fails with QuorateError if that fails. While the session lives, a
 // write takes effect exactly once, however often the client has to send it. Read sets the consistency level
@@ -1455,8 +1474,8 @@ func (h SetSteps[K]) Add(element K, options ...Option) *Step[bool] {
 	return s
 }
 
-// Add adds the element. Returns false if the set already had it; then only its time to live changes: to
-// WithTTL from now on, or forever without one.
+// Add adds the element. Returns false if the set already had it. In that case only the element's time to live
+// changes: it expires WithTTL from now, or never if WithTTL is absent.
 //
 // Options: [WithTTL] ([Forever]: never).
 func (h Set[K]) Add(ctx context.Context, element K, options ...Option) (bool, error) {
@@ -1502,8 +1521,8 @@ func (h SetSteps[K]) AddAll(elements []K, options ...Option) *Step[int64] {
 	return s
 }
 
-// AddAll adds all elements, like Add, and returns how many were new. A command adds up to 200 elements of one
-// partition and is atomic. If the call fails, some elements may have been added.
+// AddAll adds all elements, like Add, and returns how many were new. The elements are sent in atomic batches,
+// each with up to 200 elements for one partition. If the call fails, some elements may have been added.
 //
 // Options: [WithTTL] ([Forever]: never).
 func (h Set[K]) AddAll(ctx context.Context, elements []K, options ...Option) (int64, error) {
@@ -1519,7 +1538,8 @@ func (h SetSteps[K]) DiscardAll(elements []K) *Step[int64] {
 	return s
 }
 
-// DiscardAll removes the elements and returns how many the set had, in commands like those of AddAll.
+// DiscardAll removes the elements, and returns how many of them were in the set. The elements are sent in
+// batches, as by AddAll.
 func (h Set[K]) DiscardAll(ctx context.Context, elements []K) (int64, error) {
 	return h.Step().DiscardAll(elements).run(ctx)
 }
@@ -1533,9 +1553,9 @@ func (h SetSteps[K]) RetainAll(elements []K) *Step[int64] {
 	return s
 }
 
-// RetainAll removes every element that is not in elements, and returns how many it removed. A command goes
-// through up to 200 elements of one partition and is atomic. An element that is added meanwhile may stay. If
-// the call fails, some elements may have been removed.
+// RetainAll removes every element that is not in elements, and returns how many it removed. The work is done
+// in atomic batches, each of which checks up to 200 elements of one partition. An element that is added
+// meanwhile may stay. If the call fails, some elements may have been removed.
 func (h Set[K]) RetainAll(ctx context.Context, elements []K) (int64, error) {
 	return h.Step().RetainAll(elements).run(ctx)
 }
@@ -1570,9 +1590,10 @@ func (h Set[K]) Clear(ctx context.Context) error {
 
 var methodSet_Elements = method{path: "/quorate.v1.SetService/Elements", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
-// Elements iterates over the elements, in no particular order. Each page of up to 1,000 elements and 256 KiB
-// of one partition is read atomically. An element that exists throughout comes exactly once; one that is
-// added or removed meanwhile may be missing.
+// Elements iterates over the elements, in no particular order. The elements are read in pages, and each page
+// is read atomically. A page holds up to 1,000 elements and 256 KiB from one partition. An element that
+// exists during the whole iteration is yielded exactly once. An element that is added or removed meanwhile
+// may be missing.
 //
 // Options: [WithRead].
 func (h Set[K]) Elements(ctx context.Context, options ...Option) iter.Seq2[K, error] {
@@ -1584,8 +1605,8 @@ var methodSet_Watch = method{path: "/quorate.v1.SetService/Watch", position: 2, 
 
 // Watch watches the changes from now on.
 //
-// - "key" or "prefix" limit the events to a key, or to keys of that type with this prefix. Events that
-// concern all keys always come.
+// - "key" or "prefix" limit the events to a key, or to keys that have the prefix's type and start with the
+// prefix. Events that concern all keys always come.
 //
 // - "position" continues where another watch stopped, or after what a client has seen.
 //
@@ -1594,11 +1615,11 @@ var methodSet_Watch = method{path: "/quorate.v1.SetService/Watch", position: 2, 
 //
 // - "previous" adds the values that were replaced.
 //
-// - "progress" adds a "progress" event after the listing, even if that is empty, and, at most once a second,
-// when "position" has moved on without an event.
+// - "progress" adds a "progress" event after the listing, even if the listing is empty. It also adds one, at
+// most once a second, when "position" has advanced without an event.
 //
-// A watch does not create the primitive. If there is none, it waits for its creation and begins with the
-// first event.
+// A watch does not create the primitive. If the primitive does not exist, the watch waits until it is
+// created, and begins with the first event.
 //
 // Options: [WithKey], [WithPrefix], [After], [WithInitial], [WithPrevious], [WithProgress].
 func (h Set[K]) Watch(ctx context.Context, options ...Option) iter.Seq2[SetEvent[K], error] {
@@ -1629,10 +1650,11 @@ func (h SetSteps[K]) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
-// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
-// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
-// background. Fails with [ErrTypeMismatch] if the name has another type.
+// Clients that hold a lock or another grant of the primitive lose it. Other clients get no new grant until
+// those holders have released theirs. The deletion of a map or a group waits for those releases. Watches
+// raise [ErrDeleted]. The next write creates a new primitive. Partitions are deleted one after the other. If
+// the call is cancelled, the deletion continues in the background. Fails with [ErrTypeMismatch] if the name
+// has another type.
 func (h Set[K]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -1651,20 +1673,20 @@ func (h Set[K]) Position(ctx context.Context) (Position, bool, error) {
 	return h.Step().Position().find(ctx)
 }
 
-// Queue is a first-in, first-out queue shared by all clients. Each element is delivered to one of them.
+// Queue is a first-in, first-out queue shared by all clients. Each element is delivered to only one client.
 //
-// Elements are values like a map's. WithCapacity (from 1) limits their number if it is given when the queue
-// is created. Offering to a full queue fails with [ErrQueueFull] and changes nothing. A handle without
-// WithCapacity uses the queue as it is. Pass WithCapacity in every program, because the first write creates
-// the queue, even if that write is a Take. Configure changes the capacity.
+// A queue accepts the same values as a map. WithCapacity (at least 1) limits the number of elements, if it is
+// given when the queue is created. Offering to a full queue fails with [ErrQueueFull] and changes nothing. A
+// handle without WithCapacity uses the queue as it is. Pass WithCapacity in every program, because the first
+// write creates the queue, even if that write is a Take. Configure changes the capacity.
 //
 // Poll and Take remove an element and deliver it to this caller only. If the call is cancelled, the element
 // returns to its place. **An element is lost** if the client dies, or loses its lease, after the queue has
-// delivered it: there is no acknowledgement, and each element is delivered at most once.
+// delivered the element. There is no acknowledgement, and each element is delivered at most once.
 //
 // Other clients may offer bytes that are not a valid value. Poll and Take remove such an element and raise
 // [ErrUnreadable], whose WithData has the bytes. Peek raises it, too. Listings and watches continue, and
-// return it in place of the element.
+// return an [ErrUnreadable] in place of the element.
 //
 // Every call waits for the cluster and fails with QuorateError if that fails. Read sets the consistency level
 // of a read; the default is the handle's.
@@ -1699,7 +1721,8 @@ func (h QueueSteps[V]) Configure(capacity int64) *Step[struct{}] {
 // Configure changes the capacity for all clients. 0 means no limit. Elements beyond the new capacity stay in
 // the queue.
 //
-// Handles that were opened with this capacity or an earlier one keep working. Needs feature level 13.
+// Handles that were opened with the new capacity, or with a previous capacity, keep working. Needs feature
+// level 13.
 func (h Queue[V]) Configure(ctx context.Context, capacity int64) error {
 	return h.Step().Configure(capacity).do(ctx)
 }
@@ -1727,9 +1750,9 @@ func (h QueueSteps[V]) OfferMany(values []V) *Step[struct{}] {
 	return s
 }
 
-// OfferMany appends the elements in their order. A command appends up to 200 elements and 1 MiB, either all
-// of them, consecutively, or none. Fails with [ErrQueueFull] when a command finds no room; its offered says
-// how many elements were appended before.
+// OfferMany appends the elements in order. They are sent in commands of up to 200 elements and 1 MiB. Each
+// command is atomic, and its elements are consecutive in the queue. Fails with [ErrQueueFull] if a command's
+// elements do not fit. The error's offered is the number of elements that earlier commands appended.
 func (h Queue[V]) OfferMany(ctx context.Context, values []V) error {
 	return h.Step().OfferMany(values).do(ctx)
 }
@@ -1758,9 +1781,9 @@ func (h QueueSteps[V]) Take() *Step[V] {
 // Take removes the first element and returns it; waits for one if the queue is empty. Waiting callers are
 // served in the order of their calls.
 //
-// Fails with [ErrSessionLost] if the lease is lost while waiting, [ErrOverloaded] if too many callers wait. A
-// cancelled call leaves the queue as it was, unless the session ends first; withdrawing may take up to a
-// second.
+// Fails with [ErrSessionLost] if the lease is lost while waiting, and [ErrOverloaded] if too many callers
+// wait. A cancelled call leaves the queue as it was, unless the session ends first. Cancelling may take up to
+// a second.
 func (h Queue[V]) Take(ctx context.Context) (V, error) {
 	return h.Step().Take().run(ctx)
 }
@@ -1788,7 +1811,7 @@ func (h QueueSteps[V]) Size(options ...Option) *Step[int64] {
 	return s
 }
 
-// Size returns the number of elements, without those on their way to a caller.
+// Size returns the number of elements. An element that is being delivered to a caller does not count.
 //
 // Options: [WithRead].
 func (h Queue[V]) Size(ctx context.Context, options ...Option) (int64, error) {
@@ -1803,8 +1826,8 @@ func (h QueueSteps[V]) Clear() *Step[struct{}] {
 	return s
 }
 
-// Clear removes all elements at once. An element on its way to a caller does not return, even if that call is
-// cancelled.
+// Clear removes all elements at once. An element that is being delivered to a caller is not put back, even if
+// that call is cancelled.
 func (h Queue[V]) Clear(ctx context.Context) error {
 	return h.Step().Clear().do(ctx)
 }
@@ -1822,9 +1845,10 @@ func (h Queue[V]) Elements(ctx context.Context, options ...Option) iter.Seq2[V, 
 
 var methodQueue_Watch = method{path: "/quorate.v1.QueueService/Watch", position: 2, options: []parameter{{"After", 2, "position"}, {"WithInitial", 3, "bool"}, {"WithPrevious", 4, "bool"}, {"WithProgress", 5, "bool"}}}
 
-// Watch watches the changes from now on. An element that is offered or returned is "put", one that is polled
-// or taken is "removed"; "cleared" means that all elements were removed. An event's key is the element's
-// index, which grows along the queue. The options are those of "watch".
+// Watch watches the changes from now on. A "put" event means that an element was offered, or was put back
+// after a cancelled call. "removed" means that an element was polled or taken. "cleared" means that all
+// elements were removed. An event's key is the element's index, which grows along the queue. The options are
+// those of "watch".
 //
 // Options: [After], [WithInitial], [WithPrevious], [WithProgress].
 func (h Queue[V]) Watch(ctx context.Context, options ...Option) iter.Seq2[QueueEvent[V], error] {
@@ -1855,10 +1879,11 @@ func (h QueueSteps[V]) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
-// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
-// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
-// background. Fails with [ErrTypeMismatch] if the name has another type.
+// Clients that hold a lock or another grant of the primitive lose it. Other clients get no new grant until
+// those holders have released theirs. The deletion of a map or a group waits for those releases. Watches
+// raise [ErrDeleted]. The next write creates a new primitive. Partitions are deleted one after the other. If
+// the call is cancelled, the deletion continues in the background. Fails with [ErrTypeMismatch] if the name
+// has another type.
 func (h Queue[V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -1877,16 +1902,17 @@ func (h Queue[V]) Position(ctx context.Context) (Position, bool, error) {
 	return h.Step().Position().find(ctx)
 }
 
-// Election is one leader at a time among all clients that campaign. Candidates lead in the order in which
-// they came.
+// Election: elects one leader at a time among all clients that campaign. Candidates lead in the order in
+// which they arrived.
 //
 // Term.Term is the fencing token. Send it along with the leader's requests, and have their receivers reject
-// lower ones: only that stops a previous leader that does not know yet that it was replaced.
+// lower tokens. Nothing else can stop a previous leader that does not yet know it was replaced.
 //
-// A client may campaign several times at once; each is a candidate of its own. Observe follows the leaders.
+// A client may campaign several times at once; each campaign is a separate candidate. Observe reports each
+// change of leader.
 //
 // The cluster removes an election without candidates 15 to 16 minutes after its last use. A watch or Observe
-// counts as a use. Tokens keep growing.
+// counts as a use. Fencing tokens keep growing after a removal.
 type Election[V any] struct{ handle }
 
 // ElectionOf returns a [Election], without I/O.
@@ -1956,7 +1982,7 @@ func (h Election[V]) Leadership(ctx context.Context, options ...Option) (Leaders
 var methodElection_Observe = method{path: "/quorate.v1.ElectionService/Observe", lists: true, cursor: newStateCursor}
 
 // Observe yields the current leadership and then every change of it. Leader is absent while there is no
-// leader. Fails with what watches do.
+// leader. Raises the same errors as a watch.
 func (h Election[V]) Observe(ctx context.Context) iter.Seq2[Leadership[V], error] {
 	s := newStep(&h.handle, &methodElection_Observe, nil, getLeadership[V])
 	return s.list(ctx)
@@ -1982,7 +2008,7 @@ func (h ElectionSteps[V]) Anoint(candidate int64) *Step[bool] {
 	return s
 }
 
-// Anoint makes a candidate the leader at once, and deposes the current one. Returns false if the candidate
+// Anoint makes a candidate the leader at once, and deposes the current leader. Returns false if the candidate
 // has left the election, as Promote, Demote and Evict do.
 func (h Election[V]) Anoint(ctx context.Context, candidate int64) (bool, error) {
 	return h.Step().Anoint(candidate).run(ctx)
@@ -2011,7 +2037,8 @@ func (h ElectionSteps[V]) Demote(candidate int64) *Step[bool] {
 	return s
 }
 
-// Demote makes a candidate the last to lead. If it leads, it is deposed.
+// Demote moves a candidate to the end of the queue of candidates. If the candidate is the leader, it is
+// deposed.
 func (h Election[V]) Demote(ctx context.Context, candidate int64) (bool, error) {
 	return h.Step().Demote(candidate).run(ctx)
 }
@@ -2025,7 +2052,8 @@ func (h ElectionSteps[V]) Evict(candidate int64) *Step[bool] {
 	return s
 }
 
-// Evict removes a candidate, whose campaign fails with [ErrDeposed]. If it leads, it is deposed.
+// Evict removes a candidate from the election. Its campaign fails with [ErrDeposed]. If the candidate is the
+// leader, it is deposed.
 func (h Election[V]) Evict(ctx context.Context, candidate int64) (bool, error) {
 	return h.Step().Evict(candidate).run(ctx)
 }
@@ -2053,10 +2081,11 @@ func (h ElectionSteps[V]) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
-// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
-// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
-// background. Fails with [ErrTypeMismatch] if the name has another type.
+// Clients that hold a lock or another grant of the primitive lose it. Other clients get no new grant until
+// those holders have released theirs. The deletion of a map or a group waits for those releases. Watches
+// raise [ErrDeleted]. The next write creates a new primitive. Partitions are deleted one after the other. If
+// the call is cancelled, the deletion continues in the background. Fails with [ErrTypeMismatch] if the name
+// has another type.
 func (h Election[V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -2106,8 +2135,9 @@ func (h TermSteps) Check() *Step[bool] {
 
 // Check asks the cluster whether the grant is still held. Returns false if it is lost or released.
 //
-// Use it as a step of a transaction: the other steps then take effect only while it is held, however long the
-// program was paused. Checking first and writing afterwards leaves a gap. Needs feature level 13.
+// Use this method as a step of a transaction. The other steps then take effect only while the grant is held,
+// however long the program was paused. A separate check before a write is not safe, because the grant may be
+// lost in between. Needs feature level 13.
 func (h *Term) Check(ctx context.Context) (bool, error) {
 	return h.Step().Check().run(ctx)
 }
@@ -2135,9 +2165,10 @@ func (h *Term) ReleaseContext(ctx context.Context) (bool, error) {
 
 // List: elements by index, shared by all clients.
 //
-// Elements are values like a map's. Indexes are Python's: from 0, and below 0 from the end. Each call is
-// atomic, and access by index is fast in a list of millions, too. Other clients may insert and remove
-// elements at any time, so an index that you learned earlier may now be another element's.
+// Elements can be the same values as in a map. Indexes work as in Python: they start at 0, and negative
+// indexes count from the end. Each call is atomic. Access by index is fast even with millions of elements.
+// Other clients may insert and remove elements at any time, so an index that you learned earlier may now
+// refer to another element.
 //
 // Every call waits for the cluster and fails with QuorateError if that fails. While the session lives, a
 // write takes effect exactly once, however often the client has to send it. Read sets the consistency level
@@ -2200,8 +2231,8 @@ func (h ListSteps[V]) Extend(values []V) *Step[struct{}] {
 	return s
 }
 
-// Extend appends the values in their order. A command appends up to 200 values and 1 MiB and is atomic. If
-// the call fails, the first commands may have taken effect.
+// Extend appends the values in their order. The call is split into commands. Each command atomically appends
+// up to 200 values and 1 MiB. If the call fails, the first commands may have taken effect.
 func (h List[V]) Extend(ctx context.Context, values []V) error {
 	return h.Step().Extend(values).do(ctx)
 }
@@ -2319,9 +2350,9 @@ func (h List[V]) Clear(ctx context.Context) error {
 
 var methodList_Slice = method{path: "/quorate.v1.ListService/Slice", reads: true, lists: true, options: []parameter{{"WithStart", 2, "int"}, {"WithStop", 3, "int"}, {"WithRead", 4, "ReadLevel"}}}
 
-// Slice iterates over the elements from WithStart up to but not including WithStop (absent: to the end). Both
-// count from 0. Each page of up to 1,000 elements and 256 KiB is read atomically. If other clients insert or
-// remove elements meanwhile, some elements may come twice or not at all.
+// Slice iterates over the elements from WithStart up to but not including WithStop (absent: to the end).
+// Neither index may be negative. Each page of up to 1,000 elements and 256 KiB is read atomically. If other
+// clients insert or remove elements meanwhile, some elements may come twice or not at all.
 //
 // Options: [WithStart], [WithStop], [WithRead].
 func (h List[V]) Slice(ctx context.Context, options ...Option) iter.Seq2[V, error] {
@@ -2332,11 +2363,12 @@ func (h List[V]) Slice(ctx context.Context, options ...Option) iter.Seq2[V, erro
 var methodList_Watch = method{path: "/quorate.v1.ListService/Watch", position: 2, options: []parameter{{"After", 2, "position"}, {"WithInitial", 3, "bool"}, {"WithPrevious", 4, "bool"}, {"WithProgress", 5, "bool"}}}
 
 // Watch watches the changes from now on. Their kinds are "inserted", "put" (replaced), "removed" and
-// "cleared"; an event's key is the index at that moment. The options are those of "watch".
+// "cleared"; an event's key is the element's index at the time of the change. The options are those of
+// "watch".
 //
-// With "initial", the elements come first, as "listed" events. Changes among those that are already listed
-// may come in between. So a copy stays correct if it applies each event at its index, and treats "listed"
-// like "inserted".
+// With "initial", the elements come first, as "listed" events. Changes to elements that are already listed
+// may come in between. So a local copy of the list stays correct if you apply each event at its index, and
+// treat "listed" like "inserted".
 //
 // Options: [After], [WithInitial], [WithPrevious], [WithProgress].
 func (h List[V]) Watch(ctx context.Context, options ...Option) iter.Seq2[ListEvent[V], error] {
@@ -2367,10 +2399,11 @@ func (h ListSteps[V]) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
-// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
-// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
-// background. Fails with [ErrTypeMismatch] if the name has another type.
+// Clients that hold a lock or another grant of the primitive lose it. Other clients get no new grant until
+// those holders have released theirs. The deletion of a map or a group waits for those releases. Watches
+// raise [ErrDeleted]. The next write creates a new primitive. Partitions are deleted one after the other. If
+// the call is cancelled, the deletion continues in the background. Fails with [ErrTypeMismatch] if the name
+// has another type.
 func (h List[V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -2389,31 +2422,32 @@ func (h List[V]) Position(ctx context.Context) (Position, bool, error) {
 	return h.Step().Position().find(ctx)
 }
 
-// WorkQueue: tasks for workers. Each task is given to one worker at a time, until one completes it.
+// WorkQueue is a work queue, which distributes tasks to workers. Each task is assigned to one worker at a
+// time, until a worker completes it.
 //
-// A worker has a task under its client's lease, which the client renews as long as it lives. If the worker
-// dies, freezes or is partitioned from the cluster, the lease ends and the next worker gets the task. The
-// previous worker cannot complete it any more. So a task runs **at least once**: it may run twice if a worker
-// is lost before the cluster knows that the task is done. task.Token is a fencing token: send it along with
-// changes outside the cluster, and reject lower tokens for the same task there.
+// A worker holds a task under its client's lease. The client renews the lease for as long as it runs. If the
+// worker dies, freezes or is partitioned from the cluster, the lease ends and the next worker gets the task.
+// The previous worker cannot complete it any more. So a task runs **at least once**: it may run twice if a
+// worker is lost before the cluster knows that the task is done. task.Token is a fencing token: send it along
+// with changes outside the cluster, and reject lower tokens for the same task there.
 //
 // Workers get tasks with a higher WithPriority first, and those of equal priority in the order in which they
 // were submitted. A task that is returned takes its old place. From feature level 14 on, a task that keeps
-// failing goes behind the ready tasks of its priority: after its third attempt, when its pause or its timeout
-// ends, and after its tenth lost worker.
+// failing moves behind the ready tasks of the same priority. From its third attempt on, that happens whenever
+// its retry delay or its timeout ends. It also happens after the task has lost ten workers.
 //
-// WithAttempts (from 1) limits how often a task may fail, if it is given when the queue is created. After
-// that the task is a dead letter: DeadLetters lists them, and Retry queues one again. Without it, a task is
-// tried until a worker completes it. A handle without WithAttempts uses the queue as it is. Pass WithAttempts
-// in every program, because the first write creates the queue, even if that write is a worker's Take.
-// Configure changes the limit.
+// WithAttempts (at least 1) limits how often a task may fail, if it is given when the queue is created. After
+// that many failures, the task becomes a dead letter: DeadLetters lists them, and Retry queues one again.
+// Without WithAttempts, a task is tried until a worker completes it. A handle without WithAttempts uses the
+// queue as it is. Pass WithAttempts in every program, because the first write creates the queue, even if that
+// write is a worker's Take. Configure changes the limit.
 //
 // An attempt does not count as failed if its worker is stopped, killed or partitioned. But a task may crash
 // its workers: if WithAttempts is given, a task that has lost 10 workers is a dead letter, too, and its
 // Reason says so.
 //
-// Tasks are values like a map's. Every call waits for the cluster and fails with QuorateError if that fails.
-// Read sets the consistency level of a read; the default is the handle's.
+// A task can be any value that a map accepts. Every call waits for the cluster and fails with QuorateError if
+// that fails. Read sets the consistency level of a read; the default is the handle's.
 type WorkQueue[V any] struct{ handle }
 
 // WorkQueueOf returns a [WorkQueue], without I/O.
@@ -2442,15 +2476,16 @@ func (h WorkQueueSteps[V]) Submit(value V, options ...Option) *Step[int64] {
 	return s
 }
 
-// Submit adds a task and returns its id. Workers get it after WithDelay seconds. The time for which the
-// cluster is down does not count.
+// Submit adds a task and returns its id. The task becomes available to workers after WithDelay seconds. Time
+// during which the cluster is down does not count toward the delay.
 //
-// With WithTTL, the task waits for a worker until that many seconds from now, and is then removed; watches
-// report expired. It never ends early, but a worker may get it a little later. A worker that has the task
-// keeps it, and a dead letter stays. A task that returns after that time is removed.
+// With WithTTL, the task is removed if it is still waiting for a worker that many seconds from now; watches
+// report expired. The task never expires early, but a worker may still get it slightly after its expiry time.
+// An assigned task and a dead letter do not expire. If an assigned task returns to the queue after its expiry
+// time, it is removed.
 //
 // While a task with the same WithKey is ready, delayed or assigned, the call changes nothing, and returns
-// that task's id. The key is free again once the task is completed, removed, expired or dead. It needs
+// that task's id. The key is free again once the task is completed, removed, expired or dead. WithKey needs
 // feature level 16.
 //
 // Options: [WithPriority], [WithDelay], [WithTTL] ([Forever]: never), [WithKey].
@@ -2467,8 +2502,8 @@ func (h WorkQueueSteps[V]) SubmitMany(values []V, options ...Option) *Step[[]int
 	return s
 }
 
-// SubmitMany adds a task for each value and returns their ids. A command adds up to 200 tasks and 1 MiB, all
-// of them or none.
+// SubmitMany adds a task for each value and returns their ids. The tasks are sent in commands of up to 200
+// tasks and 1 MiB. Each command is atomic.
 //
 // Options: [WithPriority], [WithDelay], [WithTTL] ([Forever]: never).
 func (h WorkQueue[V]) SubmitMany(ctx context.Context, values []V, options ...Option) ([]int64, error) {
@@ -2485,11 +2520,13 @@ func (h WorkQueueSteps[V]) Take(options ...Option) *Step[*Task[V]] {
 
 // Take waits for a task and returns it. Waiting workers are served in the order of their calls.
 //
-// After WithTimeLimit seconds another worker gets the task, even if this one is alive, unless it is finished
-// or Extend was called. Use it for work that may hang.
+// After WithTimeLimit seconds another worker gets the task, even if this one is alive, unless the task is
+// finished or Extend was called. Use WithTimeLimit for work that may hang. If neither WithRetryIn nor
+// retry_max is given in Python, the pause is one second. After the tenth attempt, that default pause doubles
+// each time, up to a minute.
 //
-// Fails with [ErrSessionLost] if the lease is lost while waiting, [ErrOverloaded] if too many workers wait. A
-// cancelled call leaves the queue as it was, which may take up to a second.
+// Fails with [ErrSessionLost] if the lease is lost while waiting, and [ErrOverloaded] if too many workers
+// wait. A cancelled call leaves the queue as it was. Cancelling may take up to a second.
 //
 // Options: [WithTimeLimit] ([Forever]: never).
 func (h WorkQueue[V]) Take(ctx context.Context, options ...Option) (*Task[V], error) {
@@ -2521,8 +2558,8 @@ func (h WorkQueueSteps[V]) TakeMany(n int64, options ...Option) *Step[[]*Task[V]
 	return s
 }
 
-// TakeMany waits for a task like Take, and returns it with further ones that are ready, in their order. One
-// round trip returns up to n tasks, at most 100 and about 256 KiB.
+// TakeMany waits for a task like Take, and then also takes further tasks that are ready. Returns up to n
+// tasks in queue order. One call returns at most 100 tasks and about 256 KiB.
 //
 // Options: [WithTimeLimit] ([Forever]: never).
 func (h WorkQueue[V]) TakeMany(ctx context.Context, n int64, options ...Option) ([]*Task[V], error) {
@@ -2557,7 +2594,8 @@ func (h WorkQueueSteps[V]) Configure(attempts int64) *Step[struct{}] {
 // Configure changes how often a task may fail, for all clients. 0 means no limit. The limit applies to each
 // task from its next failure on. Dead letters stay until you Retry them.
 //
-// Handles that were opened with this value or an earlier one keep working. Needs feature level 13.
+// Handles that were opened with the new value, or with a previous value, keep working. Needs feature level
+// 13.
 func (h WorkQueue[V]) Configure(ctx context.Context, attempts int64) error {
 	return h.Step().Configure(attempts).do(ctx)
 }
@@ -2570,15 +2608,17 @@ func (h WorkQueueSteps[V]) SetLimits(options ...Option) *Step[struct{}] {
 	return s
 }
 
-// SetLimits limits what all workers together get from now on, and replaces the previous limits. nothing means
-// no limit.
+// SetLimits limits how many tasks all workers together get from now on. Replaces the previous limits. nothing
+// means no limit.
 //
 // - WithRate tasks start in WithPer seconds, at even intervals. Each attempt counts. After a pause, WithBurst
 // tasks may start together: by default one, plus as many as the rate allows in 50 ms.
 //
-// - Workers have at most WithRunning tasks at once. 0 pauses the queue. Workers keep what they have.
+// - Workers have at most WithRunning tasks at once. 0 pauses the queue. Workers keep the tasks that they
+// already have.
 //
-// Setting the same rate again does not let more tasks start, so each worker may call this.
+// Setting the same rate again does not reset the rate limiter, so every worker may call this method at
+// startup.
 //
 // Options: [WithRate], [WithPer] (Default: 1.0), [WithBurst], [WithRunning].
 func (h WorkQueue[V]) SetLimits(ctx context.Context, options ...Option) error {
@@ -2609,8 +2649,8 @@ func (h WorkQueueSteps[V]) Retry(id int64) *Step[bool] {
 	return s
 }
 
-// Retry offers a dead letter or a delayed task to workers at once, with all its attempts and without a time
-// to live. Returns false if the task is neither.
+// Retry makes a dead letter or a delayed task ready at once. The task's attempt count is reset, and its time
+// to live is removed. Returns false if the task is neither dead nor delayed.
 func (h WorkQueue[V]) Retry(ctx context.Context, id int64) (bool, error) {
 	return h.Step().Retry(id).run(ctx)
 }
@@ -2688,7 +2728,8 @@ func (h WorkQueueSteps[V]) Clear(options ...Option) OptionalStep[int64] {
 // Clear removes all tasks at once, also those that workers have, and the dead letters. Returns nothing.
 //
 // With WithWaitingOnly it removes only ready and delayed tasks, and returns their number. That takes one
-// round trip per 100 tasks. Workers may get some meanwhile, and tasks that are submitted meanwhile stay.
+// round trip per 100 tasks. Workers may take some of those tasks meanwhile, and tasks that are submitted
+// meanwhile stay.
 //
 // Options: [WithWaitingOnly].
 func (h WorkQueue[V]) Clear(ctx context.Context, options ...Option) (int64, bool, error) {
@@ -2718,10 +2759,10 @@ func (h WorkQueue[V]) DeadLetters(ctx context.Context, options ...Option) iter.S
 
 var methodWorkQueue_Watch = method{path: "/quorate.v1.WorkQueueService/Watch", position: 2, options: []parameter{{"After", 2, "position"}, {"WithInitial", 3, "bool"}, {"WithPrevious", 4, "bool"}, {"WithProgress", 5, "bool"}}}
 
-// Watch watches the changes from now on. A task that is submitted is "put". It is "removed" when it is
-// completed or removed, "returned" when it waits again after an attempt or a "retry", "died" when it becomes
-// a dead letter, and "expired" when its time to live ends; "cleared" means that all tasks were removed. An
-// event's key is the task's id. The options are those of "watch".
+// Watch watches the changes from now on. A "put" event means that a task was submitted, and "removed" that it
+// was completed or removed. "returned" means that a task is waiting again, after an attempt or a "retry".
+// "died" means that it became a dead letter, and "expired" that its time to live ended. "cleared" means that
+// all tasks were removed. An event's key is the task's id. The options are those of "watch".
 //
 // Options: [After], [WithInitial], [WithPrevious], [WithProgress].
 func (h WorkQueue[V]) Watch(ctx context.Context, options ...Option) iter.Seq2[WorkQueueEvent[V], error] {
@@ -2752,10 +2793,11 @@ func (h WorkQueueSteps[V]) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
-// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
-// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
-// background. Fails with [ErrTypeMismatch] if the name has another type.
+// Clients that hold a lock or another grant of the primitive lose it. Other clients get no new grant until
+// those holders have released theirs. The deletion of a map or a group waits for those releases. Watches
+// raise [ErrDeleted]. The next write creates a new primitive. Partitions are deleted one after the other. If
+// the call is cancelled, the deletion continues in the background. Fails with [ErrTypeMismatch] if the name
+// has another type.
 func (h WorkQueue[V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -2803,8 +2845,9 @@ func (h TaskSteps[V]) Fail(options ...Option) *Step[bool] {
 	return s
 }
 
-// Fail ends this attempt. The task is tried again after WithRetryIn seconds. It becomes a dead letter if that
-// is [Forever], or if it has no attempts left. Returns false if the worker does not have it any more.
+// Fail ends this attempt. The task is tried again after WithRetryIn seconds. The task becomes a dead letter
+// if WithRetryIn is absent, or if it has no attempts left. Returns false if the worker does not have it any
+// more.
 //
 // By default the first ten retries are immediate. Later ones wait 2 s, 4 s and so on up to a minute, so that
 // other tasks get their turn. From feature level 13 on, a dead letter keeps the first 500 bytes of WithError.
@@ -2857,12 +2900,12 @@ func (h *Task[V]) ReleaseContext(ctx context.Context) (bool, error) {
 
 // Semaphore is a number of permits for all clients of the cluster, such as ten connections to a database.
 //
-// WithPermits sets the total number of permits if this call creates the semaphore; the default is 1. Another
-// handle must give the same number or none. Resize changes the number later. Handles may then give the first
-// number, the current one or none.
+// WithPermits sets the total number of permits if this call creates the semaphore; the default is 1. Other
+// handles must pass the same number, or omit WithPermits. Resize changes the number later. After that, a
+// handle may pass either the initial number or the current number.
 //
 // Each grant has a fencing token, permit.Token, higher than all earlier ones. Any task may hold several
-// grants, and only the grant itself releases its permits.
+// grants, and permits can be released only through their grant.
 type Semaphore struct{ handle }
 
 // Semaphore: returns a [Semaphore], without I/O.
@@ -2890,7 +2933,8 @@ func (h SemaphoreSteps) Acquire(options ...Option) *Step[*Permit] {
 	return s
 }
 
-// Acquire waits until this many permits are free and no earlier call waits for some, and takes them.
+// Acquire acquires WithPermits permits. Waits until enough permits are free and all earlier calls have been
+// served.
 //
 // Fails with [ErrTooFewPermits] if the semaphore has fewer in total, [ErrSessionLost] if the lease is lost
 // while waiting, and [ErrOverloaded] if too many calls wait. A cancelled call leaves neither a request nor a
@@ -2909,8 +2953,8 @@ func (h SemaphoreSteps) TryAcquire(options ...Option) OptionalStep[*Permit] {
 	return OptionalStep[*Permit]{s}
 }
 
-// TryAcquire takes this many permits, or returns nothing if fewer are free or other calls wait. A cancelled
-// call leaves no grant behind.
+// TryAcquire acquires WithPermits permits without waiting. Returns nothing if too few are free, or if other
+// calls are waiting. A cancelled call leaves no grant behind.
 //
 // Options: [WithPermits] (Default: 1).
 func (h Semaphore) TryAcquire(ctx context.Context, options ...Option) (*Permit, bool, error) {
@@ -2926,9 +2970,11 @@ func (h SemaphoreSteps) Configure(permits int64) *Step[struct{}] {
 	return s
 }
 
-// Configure changes the total number of permits like Resize, whatever number this handle was opened with.
+// Configure changes the total number of permits, like Resize. It does not matter which number this handle was
+// opened with.
 //
-// Handles that were opened with this number or an earlier one keep working. Needs feature level 13.
+// Handles that were opened with the new number, or with a previous number, keep working. Needs feature level
+// 13.
 func (h Semaphore) Configure(ctx context.Context, permits int64) error {
 	return h.Step().Configure(permits).do(ctx)
 }
@@ -3011,10 +3057,11 @@ func (h SemaphoreSteps) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
-// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
-// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
-// background. Fails with [ErrTypeMismatch] if the name has another type.
+// Clients that hold a lock or another grant of the primitive lose it. Other clients get no new grant until
+// those holders have released theirs. The deletion of a map or a group waits for those releases. Watches
+// raise [ErrDeleted]. The next write creates a new primitive. Partitions are deleted one after the other. If
+// the call is cancelled, the deletion continues in the background. Fails with [ErrTypeMismatch] if the name
+// has another type.
 func (h Semaphore) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -3051,8 +3098,9 @@ func (h PermitSteps) Check() *Step[bool] {
 
 // Check asks the cluster whether the grant is still held. Returns false if it is lost or released.
 //
-// Use it as a step of a transaction: the other steps then take effect only while it is held, however long the
-// program was paused. Checking first and writing afterwards leaves a gap. Needs feature level 13.
+// Use this method as a step of a transaction. The other steps then take effect only while the grant is held,
+// however long the program was paused. A separate check before a write is not safe, because the grant may be
+// lost in between. Needs feature level 13.
 func (h *Permit) Check(ctx context.Context) (bool, error) {
 	return h.Step().Check().run(ctx)
 }
@@ -3080,8 +3128,8 @@ func (h *Permit) ReleaseContext(ctx context.Context) (bool, error) {
 
 // ReadWriteLock is a lock for many readers or one writer at a time, among all clients of the cluster.
 //
-// A writer's fencing token, Grant.Token, is higher than those of all previous holders. Send it along with
-// each write, and have the resource reject lower tokens than that of the last writer.
+// A writer's fencing token, Grant.Token, is higher than those of all previous holders. Send the token with
+// each write, and make the resource reject tokens below the last writer's token.
 type ReadWriteLock struct{ handle }
 
 // ReadWriteLock: returns a [ReadWriteLock], without I/O.
@@ -3134,10 +3182,11 @@ func (h ReadWriteLockSteps) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
-// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
-// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
-// background. Fails with [ErrTypeMismatch] if the name has another type.
+// Clients that hold a lock or another grant of the primitive lose it. Other clients get no new grant until
+// those holders have released theirs. The deletion of a map or a group waits for those releases. Watches
+// raise [ErrDeleted]. The next write creates a new primitive. Partitions are deleted one after the other. If
+// the call is cancelled, the deletion continues in the background. Fails with [ErrTypeMismatch] if the name
+// has another type.
 func (h ReadWriteLock) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -3221,8 +3270,9 @@ func (h ReadGrantSteps) Check() *Step[bool] {
 
 // Check asks the cluster whether the grant is still held. Returns false if it is lost or released.
 //
-// Use it as a step of a transaction: the other steps then take effect only while it is held, however long the
-// program was paused. Checking first and writing afterwards leaves a gap. Needs feature level 13.
+// Use this method as a step of a transaction. The other steps then take effect only while the grant is held,
+// however long the program was paused. A separate check before a write is not safe, because the grant may be
+// lost in between. Needs feature level 13.
 func (h *ReadGrant) Check(ctx context.Context) (bool, error) {
 	return h.Step().Check().run(ctx)
 }
@@ -3311,8 +3361,8 @@ func (h WriteGrantSteps) Downgrade() *Step[bool] {
 	return s
 }
 
-// Downgrade keeps the lock for reading only, so that other readers get it, too. No writer gets it in between.
-// Returns false if it was already lost or released.
+// Downgrade turns this write grant into a read grant, so that other readers can acquire the lock too. No
+// writer can acquire it in between. Returns false if the lock was already lost or released.
 //
 // The token stays the same, and Check still passes. If the call is cancelled, the downgrade continues in the
 // background.
@@ -3330,8 +3380,9 @@ func (h WriteGrantSteps) Check() *Step[bool] {
 
 // Check asks the cluster whether the grant is still held. Returns false if it is lost or released.
 //
-// Use it as a step of a transaction: the other steps then take effect only while it is held, however long the
-// program was paused. Checking first and writing afterwards leaves a gap. Needs feature level 13.
+// Use this method as a step of a transaction. The other steps then take effect only while the grant is held,
+// however long the program was paused. A separate check before a write is not safe, because the grant may be
+// lost in between. Needs feature level 13.
 func (h *WriteGrant) Check(ctx context.Context) (bool, error) {
 	return h.Step().Check().run(ctx)
 }
@@ -3363,12 +3414,12 @@ func (h *WriteGrant) ReleaseContext(ctx context.Context) (bool, error) {
 // negative, and a number that becomes 0 stays until Remove or RemoveZeros.
 //
 // As a multiset, a key is an element and its number says how often it is there. AddMany adds elements,
-// Discard takes some away but never more than there are, Total counts all of them, and MostCommon lists the
-// most frequent ones.
+// Discard removes copies of an element but never goes below 0, Total counts all of them, and MostCommon lists
+// the most frequent ones.
 //
-// It has 16 partitions, unless WithPartitions (1 to 1,024) or WithPinned (one) says otherwise when it is
-// created. Each key lives in one of them, by its hash. Calls about one key are linearizable. A call about
-// several keys is atomic within a partition at most.
+// A counter map has 16 partitions by default. When you create it, WithPartitions sets another count (1 to
+// 1,024), and WithPinned gives it a single partition. The hash of a key selects its partition. Calls about
+// one key are linearizable. A call about several keys is at best atomic within each partition.
 //
 // Watches report Put with the new number, Removed and cleared.
 //
@@ -3547,8 +3598,8 @@ func (h CounterMapSteps[K]) AddMany(counts map[K]int64) *Step[struct{}] {
 // AddMany adds a number to each key of a mapping, or 1 for each element of another iterable, like
 // collections.Counter.Update.
 //
-// A command changes up to 150 keys of one partition, all of them or none. Fails with [ErrOverflowRefused]
-// like Add. If the call fails, some commands may have taken effect.
+// The call is split into commands. Each command atomically changes up to 150 keys of one partition. Fails
+// with [ErrOverflowRefused] like Add. If the call fails, some commands may have taken effect.
 func (h CounterMap[K]) AddMany(ctx context.Context, counts map[K]int64) error {
 	return h.Step().AddMany(counts).do(ctx)
 }
@@ -3593,8 +3644,8 @@ func (h CounterMapSteps[K]) RemoveZeros() *Step[int64] {
 	return s
 }
 
-// RemoveZeros removes all entries whose number is 0 and returns how many. The time that it takes depends only
-// on how many such entries there are. A command removes up to 150 entries of one partition.
+// RemoveZeros removes all entries whose number is 0 and returns how many. The duration depends only on the
+// number of such entries. Each command removes up to 150 entries of one partition.
 func (h CounterMap[K]) RemoveZeros(ctx context.Context) (int64, error) {
 	return h.Step().RemoveZeros().run(ctx)
 }
@@ -3658,7 +3709,7 @@ func (h CounterMap[K]) Items(ctx context.Context, options ...Option) iter.Seq2[P
 var methodCounterMap_MostCommon = method{path: "/quorate.v1.CounterMapService/MostCommon", reads: true, lists: true, options: []parameter{{"WithLimit", 2, "int"}, {"WithRead", 3, "ReadLevel"}}}
 
 // MostCommon iterates over keys and numbers, the highest number first, and ends after WithLimit entries
-// (absent: all). It reads only what it returns, and a page of each partition.
+// (absent: all). It reads only the entries that it returns, plus one page of each partition.
 //
 // Each page is read atomically. An entry whose number changes meanwhile may come twice or not at all.
 //
@@ -3682,8 +3733,8 @@ var methodCounterMap_Watch = method{path: "/quorate.v1.CounterMapService/Watch",
 
 // Watch watches the changes from now on.
 //
-// - "key" or "prefix" limit the events to a key, or to keys of that type with this prefix. Events that
-// concern all keys always come.
+// - "key" or "prefix" limit the events to a key, or to keys that have the prefix's type and start with the
+// prefix. Events that concern all keys always come.
 //
 // - "position" continues where another watch stopped, or after what a client has seen.
 //
@@ -3692,11 +3743,11 @@ var methodCounterMap_Watch = method{path: "/quorate.v1.CounterMapService/Watch",
 //
 // - "previous" adds the values that were replaced.
 //
-// - "progress" adds a "progress" event after the listing, even if that is empty, and, at most once a second,
-// when "position" has moved on without an event.
+// - "progress" adds a "progress" event after the listing, even if the listing is empty. It also adds one, at
+// most once a second, when "position" has advanced without an event.
 //
-// A watch does not create the primitive. If there is none, it waits for its creation and begins with the
-// first event.
+// A watch does not create the primitive. If the primitive does not exist, the watch waits until it is
+// created, and begins with the first event.
 //
 // Options: [WithKey], [WithPrefix], [After], [WithInitial], [WithPrevious], [WithProgress].
 func (h CounterMap[K]) Watch(ctx context.Context, options ...Option) iter.Seq2[CounterMapEvent[K], error] {
@@ -3727,10 +3778,11 @@ func (h CounterMapSteps[K]) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
-// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
-// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
-// background. Fails with [ErrTypeMismatch] if the name has another type.
+// Clients that hold a lock or another grant of the primitive lose it. Other clients get no new grant until
+// those holders have released theirs. The deletion of a map or a group waits for those releases. Watches
+// raise [ErrDeleted]. The next write creates a new primitive. Partitions are deleted one after the other. If
+// the call is cancelled, the deletion continues in the background. Fails with [ErrTypeMismatch] if the name
+// has another type.
 func (h CounterMap[K]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -3751,13 +3803,15 @@ func (h CounterMap[K]) Position(ctx context.Context) (Position, bool, error) {
 
 // Multimap: several values for each key, shared by all clients.
 //
-// A key has each value once, and its values keep the order in which they were put. Keys and values are like
-// those of a map. 1, 1.0 and true are different values; the order of dicts' keys does not matter. Putting,
-// finding and removing a value takes as long in a key with a million values as in one with few.
+// A key cannot have the same value twice, and its values keep the order in which they were put. Keys and
+// values are like those of a map. 1, 1.0 and true are different values; the order of dicts' keys does not
+// matter. Putting, finding and removing a value takes the same time whether the key has a million values or
+// only a few.
 //
-// It has 16 partitions, unless WithPartitions (1 to 1,024) or WithPinned (one) says otherwise when it is
-// created. All values of a key live in one of them, by the key's hash. Calls about one key are linearizable.
-// A call about several keys is atomic within a partition at most.
+// A multimap has 16 partitions by default. When it is created, WithPartitions can choose from 1 to 1,024, and
+// WithPinned chooses a single partition. All values of a key live in the partition that the key's hash
+// selects. Calls about one key are linearizable. A call about several keys is atomic within a partition at
+// most.
 //
 // Other clients may store bytes that are not a valid value. Listings and watches return a [ErrUnreadable] in
 // their place.
@@ -3804,8 +3858,8 @@ func (h Multimap[K, V]) Get(ctx context.Context, key K, options ...Option) ([]V,
 var methodMultimap_Values = method{path: "/quorate.v1.MultimapService/Values", reads: true, lists: true, byBytes: true, options: []parameter{{"WithRead", 3, "ReadLevel"}}}
 
 // Values iterates over the values of key, in the order in which they were put. Each page of up to 1,000
-// values and 256 KiB is read atomically. A value that exists throughout comes exactly once; one that is put
-// or removed meanwhile may be missing.
+// values and 256 KiB is read atomically. A value that exists during the whole iteration is yielded exactly
+// once. A value that is put or removed meanwhile may be missing.
 //
 // Options: [WithRead].
 func (h Multimap[K, V]) Values(ctx context.Context, key K, options ...Option) iter.Seq2[V, error] {
@@ -3888,9 +3942,9 @@ func (h MultimapSteps[K, V]) PutMany(items []Pair[K, V]) *Step[int64] {
 	return s
 }
 
-// PutMany puts pairs of keys and values in their order, like Put, and returns how many were new. A command
-// puts up to 160 values and 1 MiB of one partition, and is atomic. If the call fails, some commands may have
-// taken effect.
+// PutMany puts (key, value) pairs in order, like Put, and returns how many were new. The pairs are sent in
+// batches. Each batch is one atomic command, and holds up to 160 values and 1 MiB for one partition. If the
+// call fails, some batches may have taken effect.
 func (h Multimap[K, V]) PutMany(ctx context.Context, items []Pair[K, V]) (int64, error) {
 	return h.Step().PutMany(items).run(ctx)
 }
@@ -3934,10 +3988,10 @@ func (h MultimapSteps[K, V]) ReplaceValues(key K, values []V) *Step[int64] {
 	return s
 }
 
-// ReplaceValues removes all values of key, puts these in their place, and returns how many it had.
+// ReplaceValues replaces all values of key with values. Returns the number of values that the key had before.
 //
-// That is atomic for up to 160 values and 1 MiB. Further ones follow in commands like those of PutMany; if
-// the call fails, some may be missing.
+// The replacement is atomic for up to 160 values and 1 MiB. Further values are added in batches, as by
+// PutMany. If the call fails, some of those values may be missing.
 func (h Multimap[K, V]) ReplaceValues(ctx context.Context, key K, values []V) (int64, error) {
 	return h.Step().ReplaceValues(key, values).run(ctx)
 }
@@ -3988,8 +4042,8 @@ func (h Multimap[K, V]) Clear(ctx context.Context) error {
 
 var methodMultimap_Items = method{path: "/quorate.v1.MultimapService/Items", reads: true, lists: true, byBytes: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
-// Items iterates over pairs of a key and one of its values. The values of a key come one after the other, in
-// their order; the keys in no particular order. Pages are like those of Values.
+// Items iterates over (key, value) pairs. The values of one key are yielded consecutively, in their order.
+// The keys come in no particular order. The pairs are read in pages, as by Values.
 //
 // Options: [WithRead].
 func (h Multimap[K, V]) Items(ctx context.Context, options ...Option) iter.Seq2[Pair[K, V], error] {
@@ -4050,10 +4104,11 @@ func (h MultimapSteps[K, V]) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
-// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
-// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
-// background. Fails with [ErrTypeMismatch] if the name has another type.
+// Clients that hold a lock or another grant of the primitive lose it. Other clients get no new grant until
+// those holders have released theirs. The deletion of a map or a group waits for those releases. Watches
+// raise [ErrDeleted]. The next write creates a new primitive. Partitions are deleted one after the other. If
+// the call is cancelled, the deletion continues in the background. Fails with [ErrTypeMismatch] if the name
+// has another type.
 func (h Multimap[K, V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -4074,7 +4129,8 @@ func (h Multimap[K, V]) Position(ctx context.Context) (Position, bool, error) {
 
 // Group is a group of clients that know each other: for service discovery, and for work among peers.
 //
-// Members receive messages and acknowledge them: Send to one, SendAny, SendAll. Senders need not be members.
+// Members receive messages and acknowledge them. Send addresses a specific member, SendAny any one member,
+// and SendAll every member. Senders need not be members.
 //
 // These are groups of your programs. A *Raft group* is something else: nodes that replicate a part of all
 // data. On the command line, this type is quorate client-group, and quorate group is about Raft groups.
@@ -4109,14 +4165,14 @@ func (h GroupSteps[K, V]) Join(id K, options ...Option) *Step[*Membership[K, V]]
 // Join joins the group and returns the membership, which is held until it is released or its lease is lost.
 //
 // id names the member, and WithMetadata is a value of at most 64 KiB that all clients see. If another client
-// is the member id, the call waits until that one leaves. So a program that was killed can be restarted with
-// its id at once, and joins when its previous session has ended.
+// is the member id, the call waits until that client leaves. So a program that was killed can be restarted
+// with its id at once, and joins when its previous session has ended.
 //
 // WithGrace: if the lease is lost, the member stays in the group for this many seconds, marked as lost. If it
 // joins again meanwhile, it gets the messages that wait for it. Without WithGrace it leaves at once.
 //
-// A cancelled call leaves no member behind, which may take up to a second. At a quota or on a full disk, only
-// a lost member can join, with metadata that is no larger.
+// If the call is cancelled, its member is removed within a second. While a quota is reached or a disk is
+// full, only a lost member can join, and its metadata must not grow.
 //
 // Options: [WithMetadata], [WithGrace] ([Forever]: never).
 func (h Group[K, V]) Join(ctx context.Context, id K, options ...Option) (*Membership[K, V], error) {
@@ -4193,8 +4249,8 @@ func (h GroupSteps[K, V]) Send(id K, value V) OptionalStep[Reply[K, V]] {
 // Send sends a message of at most 64 KiB to a member, and waits until the member acknowledges it. Returns
 // nothing if there is no such member, or if it leaves before acknowledging.
 //
-// The members' Receive delivers the messages to one member in the order in which they were sent. If the call
-// is cancelled, or the sender's lease is lost, a message that no member has received is not delivered.
+// A member receives its messages from Receive in the order in which they were sent. If this call is cancelled
+// or the sender's lease is lost, the message is dropped, unless the member has already received it.
 func (h Group[K, V]) Send(ctx context.Context, id K, value V) (Reply[K, V], bool, error) {
 	return h.Step().Send(id, value).find(ctx)
 }
@@ -4208,9 +4264,9 @@ func (h GroupSteps[K, V]) SendAny(value V) *Step[Reply[K, V]] {
 	return s
 }
 
-// SendAny sends a message to any one member, and waits until a member acknowledges it. It goes to the member
-// that has waited longest, and to another member if that one leaves before it acknowledges. Waits if there is
-// no member.
+// SendAny sends a message to any one member, and waits until a member acknowledges it. The message goes to
+// the member that has waited longest. If that member leaves without acknowledging, it goes to another member.
+// If the group has no members, the call waits for one.
 func (h Group[K, V]) SendAny(ctx context.Context, value V) (Reply[K, V], error) {
 	return h.Step().SendAny(value).run(ctx)
 }
@@ -4225,8 +4281,8 @@ func (h GroupSteps[K, V]) SendAll(value V) *Step[[]Reply[K, V]] {
 }
 
 // SendAll sends a message to every member that is not lost, and waits until each has acknowledged it or left.
-// Returns the replies. Each member gets a message of its own, 200 at a time, so two calls at the same time
-// may reach the members in different orders.
+// Returns the replies. Each member gets a separate message, and 200 messages are sent at a time. So two
+// concurrent calls may reach the members in different orders.
 func (h Group[K, V]) SendAll(ctx context.Context, value V) ([]Reply[K, V], error) {
 	return h.Step().SendAll(value).run(ctx)
 }
@@ -4266,10 +4322,11 @@ func (h GroupSteps[K, V]) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
-// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
-// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
-// background. Fails with [ErrTypeMismatch] if the name has another type.
+// Clients that hold a lock or another grant of the primitive lose it. Other clients get no new grant until
+// those holders have released theirs. The deletion of a map or a group waits for those releases. Watches
+// raise [ErrDeleted]. The next write creates a new primitive. Partitions are deleted one after the other. If
+// the call is cancelled, the deletion continues in the background. Fails with [ErrTypeMismatch] if the name
+// has another type.
 func (h Group[K, V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -4335,9 +4392,10 @@ func (h MembershipSteps[K, V]) Receive() *Step[Message[V]] {
 
 // Receive waits for the next message to this member or to any member, and returns it.
 //
-// Acknowledge it when it is handled. If this client dies or leaves before that, a message to any member goes
-// to another member, and a message to this member waits for it to rejoin within its grace period. So a
-// message may be handled twice. A cancelled call leaves the message for the next call.
+// Acknowledge the message once you have handled it. This client may die or leave before that. A message to
+// any member then goes to another member. A message to this particular member is kept during the member's
+// grace period, in case it rejoins. So a message may be handled twice. A cancelled call leaves the message
+// for the next call.
 func (h *Membership[K, V]) Receive(ctx context.Context) (Message[V], error) {
 	return h.Step().Receive().run(ctx)
 }
@@ -4380,14 +4438,15 @@ func (h *Membership[K, V]) ReleaseContext(ctx context.Context) (bool, error) {
 	return h.Step().Release().run(ctx)
 }
 
-// SortedMap is a map whose entries are in the order of their keys: ints, then bytes, then strs, each in its
-// own order (strs by code point). It has all methods of Map, and finds neighbours, ranges and both ends.
+// SortedMap is a map whose entries are sorted by key. Int keys come first, then bytes, then strs. Strs are
+// sorted by code point. A sorted map has all methods of Map. It can also find a key's neighbours, a range of
+// keys, and the first and last entries.
 //
 // A sorted map has one partition by default, so that each call sees and changes one consistent state: First,
 // PopFirst and Append are atomic, and cost the same for ten entries and for a million. In return, one Raft
 // group carries the whole load. With WithPartitions (1 to 1,024), given when the map is created, keys are
-// spread over many groups by their hash. Calls about one key then scale as in a map, but a call that concerns
-// the order asks each partition separately, and is not atomic.
+// spread over many groups by their hash. Calls about one key then scale as in a map, but a call that depends
+// on the order of keys asks each partition separately, and is not atomic.
 type SortedMap[K comparable, V any] struct{ handle }
 
 // SortedMapOf returns a [SortedMap], without I/O.
@@ -4446,7 +4505,7 @@ func (h SortedMapSteps[K, V]) Floor(key K, options ...Option) OptionalStep[Pair[
 	return OptionalStep[Pair[K, V]]{s}
 }
 
-// Floor returns the entry of key, or else the last one before it; nothing if there is none.
+// Floor returns the entry with the greatest key that is at most key, or nothing if there is none.
 //
 // Options: [WithRead].
 func (h SortedMap[K, V]) Floor(ctx context.Context, key K, options ...Option) (Pair[K, V], bool, error) {
@@ -4462,7 +4521,7 @@ func (h SortedMapSteps[K, V]) Ceiling(key K, options ...Option) OptionalStep[Pai
 	return OptionalStep[Pair[K, V]]{s}
 }
 
-// Ceiling returns the entry of key, or else the first one after it; nothing if there is none.
+// Ceiling returns the entry with the smallest key that is at least key, or nothing if there is none.
 //
 // Options: [WithRead].
 func (h SortedMap[K, V]) Ceiling(ctx context.Context, key K, options ...Option) (Pair[K, V], bool, error) {
@@ -4510,8 +4569,8 @@ func (h SortedMapSteps[K, V]) PopFirst() OptionalStep[Pair[K, V]] {
 }
 
 // PopFirst removes the first entry and returns its key and value, or nothing if the map is empty. A call that
-// is cancelled, or fails without an outcome, may have removed the entry. With several partitions, an earlier
-// entry may be added meanwhile.
+// is cancelled, or fails without an outcome, may have removed the entry. With several partitions, the call is
+// not atomic: another client may add a smaller key while it runs.
 func (h SortedMap[K, V]) PopFirst(ctx context.Context) (Pair[K, V], bool, error) {
 	return h.Step().PopFirst().find(ctx)
 }
@@ -4539,12 +4598,13 @@ func (h SortedMapSteps[K, V]) Append(prefix K, value V, options ...Option) *Step
 	return s
 }
 
-// Append adds an entry with a new key, and returns the key: prefix and a number of 16 digits, as in
-// job-0000000000000042. Numbers only grow and are never used again, so the entries of a prefix are in the
-// order of their calls. Some numbers may be skipped.
+// Append adds an entry with a new key, and returns the key. The key is prefix followed by a 16-digit number,
+// as in job-0000000000000042. Numbers only grow and are never reused, so the entries with one prefix are
+// sorted in the order in which they were appended. Some numbers may be skipped.
 //
-// WithTTL and WithSession are as in Put. If the call is cancelled, an entry of the session is removed again.
-// With several partitions, calls that overlap may become visible in another order.
+// WithTTL and WithSession are as in Put. If the call is cancelled, an entry that it created with WithSession
+// is removed again. With several partitions, the entries of concurrent calls may become visible in a
+// different order than their numbers.
 //
 // Options: [WithTTL] ([Forever]: never), [WithSession].
 func (h SortedMap[K, V]) Append(ctx context.Context, prefix K, value V, options ...Option) (K, error) {
@@ -4554,11 +4614,12 @@ func (h SortedMap[K, V]) Append(ctx context.Context, prefix K, value V, options 
 var methodSortedMap_Range = method{path: "/quorate.v1.SortedMapService/Range", reads: true, lists: true, options: []parameter{{"WithStart", 2, "key"}, {"WithEnd", 3, "key"}, {"WithLimit", 4, "int"}, {"WithReverse", 5, "bool"}, {"WithRead", 6, "ReadLevel"}}}
 
 // Range iterates over keys and values from WithStart to before WithEnd, in order. A bound of nothing leaves
-// that side open. WithLimit is the most entries to return. WithReverse begins with the last one.
+// that side open. WithLimit is the maximum number of entries to return. WithReverse iterates from the last
+// entry backwards.
 //
-// Entries are read in pages of up to 1,000 entries and 256 KiB, each atomically; Pages shows them with their
-// positions. An entry that exists throughout comes exactly once. Fails with [ErrDeleted] if the map is
-// deleted meanwhile.
+// Entries are read in pages of up to 1,000 entries and 256 KiB, and each page is read atomically. Pages
+// yields the pages with their positions. An entry that exists during the whole iteration is yielded exactly
+// once. Fails with [ErrDeleted] if the map is deleted meanwhile.
 //
 // Options: [WithStart], [WithEnd], [WithLimit], [WithReverse], [WithRead].
 func (h SortedMap[K, V]) Range(ctx context.Context, options ...Option) iter.Seq2[Pair[K, V], error] {
@@ -4568,7 +4629,8 @@ func (h SortedMap[K, V]) Range(ctx context.Context, options ...Option) iter.Seq2
 
 var methodSortedMap_Prefix = method{path: "/quorate.v1.SortedMapService/Prefix", reads: true, lists: true, options: []parameter{{"WithLimit", 3, "int"}, {"WithReverse", 4, "bool"}, {"WithRead", 5, "ReadLevel"}}}
 
-// Prefix iterates over the entries whose keys begin with prefix and are of its type, like Range.
+// Prefix iterates like Range over the entries whose keys begin with prefix. Only keys of the same type as
+// prefix, str or bytes, match.
 //
 // Options: [WithLimit], [WithReverse], [WithRead].
 func (h SortedMap[K, V]) Prefix(ctx context.Context, prefix K, options ...Option) iter.Seq2[Pair[K, V], error] {
@@ -4579,8 +4641,8 @@ func (h SortedMap[K, V]) Prefix(ctx context.Context, prefix K, options ...Option
 
 var methodSortedMap_Pages = method{path: "/quorate.v1.SortedMapService/Pages", reads: true, lists: true, options: []parameter{{"WithStart", 2, "key"}, {"WithEnd", 3, "key"}, {"WithPrefix", 4, "key"}, {"WithLimit", 5, "int"}, {"WithReverse", 6, "bool"}, {"WithRead", 7, "ReadLevel"}}}
 
-// Pages iterates over the pages of a range, or of a prefix. Each page has the Items and the Position at which
-// it shows the map: all changes of every partition up to there, and no later one. An empty range has one
+// Pages iterates over the pages of a range, or of a prefix. Each page has Items and a Position. The page
+// reflects all changes of every partition up to that position, and no later change. An empty range has one
 // page.
 //
 // Options: [WithStart], [WithEnd], [WithPrefix], [WithLimit], [WithReverse], [WithRead].
@@ -4627,8 +4689,8 @@ func (h SortedMapSteps[K, V]) Count(options ...Option) *Step[int64] {
 	return s
 }
 
-// Count returns the number of entries of a range, or of a prefix. It reads their keys, in pages like those of
-// Range; Size counts all entries without reading any.
+// Count returns the number of entries in a range, or with a prefix. The call reads all their keys, in pages
+// as Range does. To count all entries without reading them, use Size.
 //
 // Options: [WithStart], [WithEnd], [WithPrefix], [WithRead].
 func (h SortedMap[K, V]) Count(ctx context.Context, options ...Option) (int64, error) {
@@ -4716,9 +4778,9 @@ func (h SortedMapSteps[K, V]) Check(key K, revision int64) *Step[bool] {
 
 // Check returns whether the entry's value has revision, where 0 means that there is no entry.
 //
-// As a step of a transaction, it fails the transaction if the revision differs. That makes the other steps
-// conditional on an entry that was only read. It changes nothing, causes no event, and needs only the right
-// to read. Needs feature level 15.
+// As a step of a transaction, it fails the transaction if the revision differs. So the other steps can depend
+// on an entry that the transaction does not write. The check changes nothing, causes no event, and needs only
+// the right to read. Needs feature level 15.
 func (h SortedMap[K, V]) Check(ctx context.Context, key K, revision int64) (bool, error) {
 	return h.Step().Check(key, revision).run(ctx)
 }
@@ -4768,7 +4830,8 @@ func (h SortedMapSteps[K, V]) PutIfAbsent(key K, value V, options ...Option) *St
 	return s
 }
 
-// PutIfAbsent sets the entry if there is none. Returns whether it did. WithKeepLifetime makes no difference.
+// PutIfAbsent sets the entry if the key has no entry yet. Returns whether it did. WithKeepLifetime has no
+// effect here.
 //
 // Options: [WithTTL] ([Forever]: never), [WithSession], [WithKeepLifetime].
 func (h SortedMap[K, V]) PutIfAbsent(ctx context.Context, key K, value V, options ...Option) (bool, error) {
@@ -4804,11 +4867,11 @@ func (h SortedMapSteps[K, V]) CompareAndSet(key K, old V, new V, options ...Opti
 	return s
 }
 
-// CompareAndSet sets the entry to new if there is one and its value is old. Returns whether it did. Both
-// values together may have 1 MiB encoded.
+// CompareAndSet sets the entry to new if it exists and its value is old. Returns whether it did. The two
+// encoded values together may have at most 1 MiB.
 //
-// It finds an equal value in any stored form, such as a dict in another order. If the stored bytes differ
-// from the encoding of old, the call can take two more round trips.
+// An equal value matches even if it is stored in another form, such as a dict with its keys in another order.
+// If the stored bytes differ from the encoding of old, the call can take two more round trips.
 //
 // Options: [WithTTL] ([Forever]: never), [WithSession], [WithKeepLifetime].
 func (h SortedMap[K, V]) CompareAndSet(ctx context.Context, key K, old V, new V, options ...Option) (bool, error) {
@@ -4824,8 +4887,8 @@ func (h SortedMapSteps[K, V]) Remove(key K, options ...Option) *Step[bool] {
 	return s
 }
 
-// Remove removes the entry if there is one. With WithValue or WithRevision, only if the entry has them.
-// Returns whether it did. Values are compared as by CompareAndSet.
+// Remove removes the entry, and returns whether it did. If WithValue or WithRevision is given, the entry is
+// removed only if it has that value or revision. Values are compared as by CompareAndSet.
 //
 // Options: [WithRevision], [WithValue].
 func (h SortedMap[K, V]) Remove(ctx context.Context, key K, options ...Option) (bool, error) {
@@ -4879,7 +4942,8 @@ func (h SortedMapSteps[K, V]) SetTTL(key K, ttl time.Duration) *Step[bool] {
 // SetTTL lets the entry expire ttl seconds from now, or never with [Forever], and keeps its value. Returns
 // false if there is no entry.
 //
-// The entry gets a new revision, watches report a Put, and an entry of a session no longer ends with it.
+// The entry gets a new revision, watches report a Put, and an entry that was bound to a session becomes
+// independent of that session.
 func (h SortedMap[K, V]) SetTTL(ctx context.Context, key K, ttl time.Duration) (bool, error) {
 	return h.Step().SetTTL(key, ttl).run(ctx)
 }
@@ -4894,11 +4958,13 @@ func (h SortedMapSteps[K, V]) Increment(key K, options ...Option) *Step[int64] {
 }
 
 // Increment adds WithN, which may be negative, to the entry's int and returns the sum. A missing entry counts
-// as 0; without WithCreate it fails with [ErrNotFound]. Fails with [ErrInvalidArgument] if the value is not
-// an int, and [ErrOverflowRefused] if the sum is beyond 64 bits; then nothing changes.
+// as 0. If WithCreate is false, a missing entry fails with [ErrNotFound] instead. Fails with
+// [ErrInvalidArgument] if the value is not an int, and [ErrOverflowRefused] if the sum is beyond 64 bits;
+// then nothing changes.
 //
-// Without WithTTL or WithSession, the entry keeps its expiry or session. WithTTL starts again with each call.
-// For a rate limit, add WithKeepLifetime: then only the call that creates the entry starts it.
+// Without WithTTL or WithSession, the entry keeps its expiry or session. Each call with WithTTL restarts the
+// time to live. For a rate limit, add WithKeepLifetime: then the time to live is set only by the call that
+// creates the entry.
 //
 // Options: [WithN] (Default: 1), [WithCreate] (Default: true), [WithTTL] ([Forever]: never), [WithSession],
 // [WithKeepLifetime].
@@ -4916,8 +4982,9 @@ func (h SortedMapSteps[K, V]) AddOnce(key K, member K, options ...Option) *Step[
 	return s
 }
 
-// AddOnce adds 1 to the entry's int, unless the entry has counted member before. So it counts the parts of a
-// job that are done, even if a part reports twice. A member is a str, bytes or int, like a key.
+// AddOnce adds 1 to the entry's int, unless the entry has counted member before. For example, it can count
+// the finished parts of a job correctly even if a part reports twice. A member is a str, bytes or int, like a
+// key.
 //
 // A missing entry counts as 0. A new member sets the entry's lifetime as Increment does. The entry forgets
 // its members when it is removed, expires or is put again. Fails with [ErrInvalidArgument] if the value is
@@ -4954,8 +5021,9 @@ func (h SortedMapSteps[K, V]) WaitForChange(revisions map[K]int64) *Step[map[K]*
 	return s
 }
 
-// WaitForChange waits until at least one key no longer has the revision that is given for it, where 0 means
-// no entry. Returns the keys that it found changed, each with its entry, or nothing if that is gone.
+// WaitForChange waits until at least one key's revision differs from the revision given in revisions.
+// Revision 0 means that the key has no entry. Returns each changed key with its entry, or with nothing if the
+// entry is gone.
 //
 // It returns at once if a key has changed already, so no change between two calls is missed. It watches keys
 // as WaitFor does.
@@ -5000,8 +5068,8 @@ func (h SortedMapSteps[K, V]) GetMany(keys []K, options ...Option) *Step[map[K]V
 	return s
 }
 
-// GetMany returns the values of those keys that have entries. Each page of up to 1,000 keys and 256 KiB of
-// one partition is read atomically.
+// GetMany returns the values of the keys that have entries. The keys are read in pages, and each page is read
+// atomically. A page holds up to 1,000 keys and 256 KiB from one partition.
 //
 // Options: [WithRead].
 func (h SortedMap[K, V]) GetMany(ctx context.Context, keys []K, options ...Option) (map[K]V, error) {
@@ -5017,9 +5085,9 @@ func (h SortedMapSteps[K, V]) PutMany(items map[K]V, options ...Option) *Step[st
 	return s
 }
 
-// PutMany sets all these entries, many in one command. A command sets up to 160 entries and 1 MiB of one
-// partition, and is atomic. With WithSession or WithKeepLifetime, it sets up to 80. If the call fails, some
-// commands may have taken effect.
+// PutMany sets all these entries, in batches. Each batch is one atomic command, and holds up to 160 entries
+// and 1 MiB for one partition. With WithSession or WithKeepLifetime, a batch holds up to 80 entries. If the
+// call fails, some batches may have taken effect.
 //
 // Options: [WithTTL] ([Forever]: never), [WithSession], [WithKeepLifetime].
 func (h SortedMap[K, V]) PutMany(ctx context.Context, items map[K]V, options ...Option) error {
@@ -5030,8 +5098,8 @@ var methodSortedMap_Watch = method{path: "/quorate.v1.SortedMapService/Watch", p
 
 // Watch watches the changes from now on.
 //
-// - "key" or "prefix" limit the events to a key, or to keys of that type with this prefix. Events that
-// concern all keys always come.
+// - "key" or "prefix" limit the events to a key, or to keys that have the prefix's type and start with the
+// prefix. Events that concern all keys always come.
 //
 // - "position" continues where another watch stopped, or after what a client has seen.
 //
@@ -5040,11 +5108,11 @@ var methodSortedMap_Watch = method{path: "/quorate.v1.SortedMapService/Watch", p
 //
 // - "previous" adds the values that were replaced.
 //
-// - "progress" adds a "progress" event after the listing, even if that is empty, and, at most once a second,
-// when "position" has moved on without an event.
+// - "progress" adds a "progress" event after the listing, even if the listing is empty. It also adds one, at
+// most once a second, when "position" has advanced without an event.
 //
-// A watch does not create the primitive. If there is none, it waits for its creation and begins with the
-// first event.
+// A watch does not create the primitive. If the primitive does not exist, the watch waits until it is
+// created, and begins with the first event.
 //
 // Options: [WithKey], [WithPrefix], [After], [WithInitial], [WithPrevious], [WithProgress].
 func (h SortedMap[K, V]) Watch(ctx context.Context, options ...Option) iter.Seq2[SortedMapEvent[K, V], error] {
@@ -5075,10 +5143,11 @@ func (h SortedMapSteps[K, V]) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
-// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
-// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
-// background. Fails with [ErrTypeMismatch] if the name has another type.
+// Clients that hold a lock or another grant of the primitive lose it. Other clients get no new grant until
+// those holders have released theirs. The deletion of a map or a group waits for those releases. Watches
+// raise [ErrDeleted]. The next write creates a new primitive. Partitions are deleted one after the other. If
+// the call is cancelled, the deletion continues in the background. Fails with [ErrTypeMismatch] if the name
+// has another type.
 func (h SortedMap[K, V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -5137,8 +5206,8 @@ func (h SortedMapKeyLockSteps) Waiting(options ...Option) *Step[int64] {
 	return s
 }
 
-// Waiting returns how many calls wait for the lock. Calls of a client that is gone count until its session
-// ends.
+// Waiting returns the number of calls that are waiting for the lock. The calls of a disconnected client are
+// counted until its session ends.
 //
 // Options: [WithRead].
 func (h SortedMapKeyLock) Waiting(ctx context.Context, options ...Option) (int64, error) {
@@ -5175,8 +5244,9 @@ func (h SortedMapKeyLock) TryAcquire(ctx context.Context) (*KeyGrant, bool, erro
 	return h.Step().TryAcquire().find(ctx)
 }
 
-// SortedSet is a set whose elements are in order: ints, then bytes, then strs, each in its own order (strs by
-// code point). It has all methods of Set, and finds neighbours, ranges and both ends.
+// SortedSet is a set whose elements are sorted. Ints come first, then bytes, then strs. Strs are sorted by
+// code point. A sorted set has all methods of Set. It can also find an element's neighbours, a range of
+// elements, and the first and last elements.
 //
 // Like a sorted map, it has one partition by default, so that each call sees and changes one consistent
 // state. With WithPartitions (1 to 1,024), given when the set is created, elements are spread over many
@@ -5239,7 +5309,7 @@ func (h SortedSetSteps[K]) Floor(element K, options ...Option) OptionalStep[K] {
 	return OptionalStep[K]{s}
 }
 
-// Floor returns element if the set has it, or else the last one before it; nothing if there is none.
+// Floor returns the greatest element that is at most element, or nothing if there is none.
 //
 // Options: [WithRead].
 func (h SortedSet[K]) Floor(ctx context.Context, element K, options ...Option) (K, bool, error) {
@@ -5255,7 +5325,7 @@ func (h SortedSetSteps[K]) Ceiling(element K, options ...Option) OptionalStep[K]
 	return OptionalStep[K]{s}
 }
 
-// Ceiling returns element if the set has it, or else the first one after it; nothing if there is none.
+// Ceiling returns the smallest element that is at least element, or nothing if there is none.
 //
 // Options: [WithRead].
 func (h SortedSet[K]) Ceiling(ctx context.Context, element K, options ...Option) (K, bool, error) {
@@ -5303,8 +5373,8 @@ func (h SortedSetSteps[K]) PopFirst() OptionalStep[K] {
 }
 
 // PopFirst removes the first element and returns it, or nothing if the set is empty. A call that is
-// cancelled, or fails without an outcome, may have removed the element. With several partitions, an earlier
-// element may be added meanwhile.
+// cancelled, or fails without an outcome, may have removed the element. With several partitions, the call is
+// not atomic: another client may add a smaller element while it runs.
 func (h SortedSet[K]) PopFirst(ctx context.Context) (K, bool, error) {
 	return h.Step().PopFirst().find(ctx)
 }
@@ -5331,8 +5401,8 @@ func (h SortedSetSteps[K]) Append(prefix K, options ...Option) *Step[K] {
 	return s
 }
 
-// Append adds a new element and returns it: prefix and a number of 16 digits. Numbers only grow and are never
-// used again; see Append.
+// Append adds a new element and returns it. The element is prefix followed by a 16-digit number. Numbers only
+// grow and are never reused; see Append.
 //
 // Options: [WithTTL] ([Forever]: never).
 func (h SortedSet[K]) Append(ctx context.Context, prefix K, options ...Option) (K, error) {
@@ -5342,10 +5412,12 @@ func (h SortedSet[K]) Append(ctx context.Context, prefix K, options ...Option) (
 var methodSortedSet_Range = method{path: "/quorate.v1.SortedSetService/Range", reads: true, lists: true, options: []parameter{{"WithStart", 2, "key"}, {"WithEnd", 3, "key"}, {"WithLimit", 4, "int"}, {"WithReverse", 5, "bool"}, {"WithRead", 6, "ReadLevel"}}}
 
 // Range iterates over the elements from WithStart to before WithEnd, in order. A bound of nothing leaves that
-// side open. WithLimit is the most elements to return. WithReverse begins with the last one.
+// side open. WithLimit is the maximum number of elements to return. WithReverse iterates from the last
+// element backwards.
 //
-// Elements are read in pages of up to 1,000, each atomically; Pages shows them with their positions. An
-// element that exists throughout comes exactly once. Fails with [ErrDeleted] if the set is deleted meanwhile.
+// Elements are read in pages of up to 1,000, and each page is read atomically. Pages yields the pages with
+// their positions. An element that exists during the whole iteration is yielded exactly once. Fails with
+// [ErrDeleted] if the set is deleted meanwhile.
 //
 // Options: [WithStart], [WithEnd], [WithLimit], [WithReverse], [WithRead].
 func (h SortedSet[K]) Range(ctx context.Context, options ...Option) iter.Seq2[K, error] {
@@ -5355,7 +5427,8 @@ func (h SortedSet[K]) Range(ctx context.Context, options ...Option) iter.Seq2[K,
 
 var methodSortedSet_Prefix = method{path: "/quorate.v1.SortedSetService/Prefix", reads: true, lists: true, options: []parameter{{"WithLimit", 3, "int"}, {"WithReverse", 4, "bool"}, {"WithRead", 5, "ReadLevel"}}}
 
-// Prefix iterates over the elements that begin with prefix and are of its type, like Range.
+// Prefix iterates like Range over the elements that begin with prefix. Only elements of the same type as
+// prefix, str or bytes, match.
 //
 // Options: [WithLimit], [WithReverse], [WithRead].
 func (h SortedSet[K]) Prefix(ctx context.Context, prefix K, options ...Option) iter.Seq2[K, error] {
@@ -5366,8 +5439,8 @@ func (h SortedSet[K]) Prefix(ctx context.Context, prefix K, options ...Option) i
 
 var methodSortedSet_Pages = method{path: "/quorate.v1.SortedSetService/Pages", reads: true, lists: true, options: []parameter{{"WithStart", 2, "key"}, {"WithEnd", 3, "key"}, {"WithPrefix", 4, "key"}, {"WithLimit", 5, "int"}, {"WithReverse", 6, "bool"}, {"WithRead", 7, "ReadLevel"}}}
 
-// Pages iterates over the pages of a range, or of a prefix. Each page has the Items and the Position at which
-// it shows the set: all changes of every partition up to there, and no later one. An empty range has one
+// Pages iterates over the pages of a range, or of a prefix. Each page has Items and a Position. The page
+// reflects all changes of every partition up to that position, and no later change. An empty range has one
 // page.
 //
 // Options: [WithStart], [WithEnd], [WithPrefix], [WithLimit], [WithReverse], [WithRead].
@@ -5394,8 +5467,8 @@ func (h SortedSetSteps[K]) Count(options ...Option) *Step[int64] {
 	return s
 }
 
-// Count returns the number of elements of a range, or of a prefix. It reads them, in pages like those of
-// Range; Size counts all elements without reading any.
+// Count returns the number of elements in a range, or with a prefix. The call reads all those elements, in
+// pages as Range does. To count all elements without reading them, use Size.
 //
 // Options: [WithStart], [WithEnd], [WithPrefix], [WithRead].
 func (h SortedSet[K]) Count(ctx context.Context, options ...Option) (int64, error) {
@@ -5431,8 +5504,8 @@ func (h SortedSetSteps[K]) Add(element K, options ...Option) *Step[bool] {
 	return s
 }
 
-// Add adds the element. Returns false if the set already had it; then only its time to live changes: to
-// WithTTL from now on, or forever without one.
+// Add adds the element. Returns false if the set already had it. In that case only the element's time to live
+// changes: it expires WithTTL from now, or never if WithTTL is absent.
 //
 // Options: [WithTTL] ([Forever]: never).
 func (h SortedSet[K]) Add(ctx context.Context, element K, options ...Option) (bool, error) {
@@ -5478,8 +5551,8 @@ func (h SortedSetSteps[K]) AddAll(elements []K, options ...Option) *Step[int64] 
 	return s
 }
 
-// AddAll adds all elements, like Add, and returns how many were new. A command adds up to 200 elements of one
-// partition and is atomic. If the call fails, some elements may have been added.
+// AddAll adds all elements, like Add, and returns how many were new. The elements are sent in atomic batches,
+// each with up to 200 elements for one partition. If the call fails, some elements may have been added.
 //
 // Options: [WithTTL] ([Forever]: never).
 func (h SortedSet[K]) AddAll(ctx context.Context, elements []K, options ...Option) (int64, error) {
@@ -5495,7 +5568,8 @@ func (h SortedSetSteps[K]) DiscardAll(elements []K) *Step[int64] {
 	return s
 }
 
-// DiscardAll removes the elements and returns how many the set had, in commands like those of AddAll.
+// DiscardAll removes the elements, and returns how many of them were in the set. The elements are sent in
+// batches, as by AddAll.
 func (h SortedSet[K]) DiscardAll(ctx context.Context, elements []K) (int64, error) {
 	return h.Step().DiscardAll(elements).run(ctx)
 }
@@ -5509,9 +5583,9 @@ func (h SortedSetSteps[K]) RetainAll(elements []K) *Step[int64] {
 	return s
 }
 
-// RetainAll removes every element that is not in elements, and returns how many it removed. A command goes
-// through up to 200 elements of one partition and is atomic. An element that is added meanwhile may stay. If
-// the call fails, some elements may have been removed.
+// RetainAll removes every element that is not in elements, and returns how many it removed. The work is done
+// in atomic batches, each of which checks up to 200 elements of one partition. An element that is added
+// meanwhile may stay. If the call fails, some elements may have been removed.
 func (h SortedSet[K]) RetainAll(ctx context.Context, elements []K) (int64, error) {
 	return h.Step().RetainAll(elements).run(ctx)
 }
@@ -5548,8 +5622,8 @@ var methodSortedSet_Watch = method{path: "/quorate.v1.SortedSetService/Watch", p
 
 // Watch watches the changes from now on.
 //
-// - "key" or "prefix" limit the events to a key, or to keys of that type with this prefix. Events that
-// concern all keys always come.
+// - "key" or "prefix" limit the events to a key, or to keys that have the prefix's type and start with the
+// prefix. Events that concern all keys always come.
 //
 // - "position" continues where another watch stopped, or after what a client has seen.
 //
@@ -5558,11 +5632,11 @@ var methodSortedSet_Watch = method{path: "/quorate.v1.SortedSetService/Watch", p
 //
 // - "previous" adds the values that were replaced.
 //
-// - "progress" adds a "progress" event after the listing, even if that is empty, and, at most once a second,
-// when "position" has moved on without an event.
+// - "progress" adds a "progress" event after the listing, even if the listing is empty. It also adds one, at
+// most once a second, when "position" has advanced without an event.
 //
-// A watch does not create the primitive. If there is none, it waits for its creation and begins with the
-// first event.
+// A watch does not create the primitive. If the primitive does not exist, the watch waits until it is
+// created, and begins with the first event.
 //
 // Options: [WithKey], [WithPrefix], [After], [WithInitial], [WithPrevious], [WithProgress].
 func (h SortedSet[K]) Watch(ctx context.Context, options ...Option) iter.Seq2[SortedSetEvent[K], error] {
@@ -5593,10 +5667,11 @@ func (h SortedSetSteps[K]) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
-// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
-// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
-// background. Fails with [ErrTypeMismatch] if the name has another type.
+// Clients that hold a lock or another grant of the primitive lose it. Other clients get no new grant until
+// those holders have released theirs. The deletion of a map or a group waits for those releases. Watches
+// raise [ErrDeleted]. The next write creates a new primitive. Partitions are deleted one after the other. If
+// the call is cancelled, the deletion continues in the background. Fails with [ErrTypeMismatch] if the name
+// has another type.
 func (h SortedSet[K]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -5619,7 +5694,7 @@ func (h SortedSet[K]) Position(ctx context.Context) (Position, bool, error) {
 // started".
 //
 // Count sets the initial count if this call creates the latch; the default is 1. Another handle must give the
-// same number or none. A latch stays open once its count is 0, until Reset.
+// same number, or omit it. A latch stays open once its count is 0, until Reset.
 type Latch struct{ handle }
 
 // Latch: returns a [Latch], without I/O.
@@ -5666,7 +5741,7 @@ func (h LatchSteps) Wait() *Step[struct{}] {
 // Wait waits until the count is 0.
 //
 // Fails with [ErrSessionLost] if the lease is lost while waiting, and [ErrOverloaded] if too many calls wait.
-// A cancelled call leaves nothing behind, which may take up to a second.
+// If the call is cancelled, its waiter is removed within a second.
 func (h Latch) Wait(ctx context.Context) error {
 	return h.Step().Wait().do(ctx)
 }
@@ -5696,9 +5771,10 @@ func (h LatchSteps) Configure(count int64) *Step[struct{}] {
 }
 
 // Configure changes the initial count, which Reset restores. A latch that was counted down or reset keeps its
-// current count until then.
+// current count until the next reset.
 //
-// Handles that name this value or an earlier one keep working. Needs feature level 13.
+// Handles that were opened with the new count, or with an earlier count, keep working. Needs feature level
+// 13.
 func (h Latch) Configure(ctx context.Context, count int64) error {
 	return h.Step().Configure(count).do(ctx)
 }
@@ -5742,10 +5818,11 @@ func (h LatchSteps) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
-// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
-// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
-// background. Fails with [ErrTypeMismatch] if the name has another type.
+// Clients that hold a lock or another grant of the primitive lose it. Other clients get no new grant until
+// those holders have released theirs. The deletion of a map or a group waits for those releases. Watches
+// raise [ErrDeleted]. The next write creates a new primitive. Partitions are deleted one after the other. If
+// the call is cancelled, the deletion continues in the background. Fails with [ErrTypeMismatch] if the name
+// has another type.
 func (h Latch) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -5768,10 +5845,10 @@ func (h Latch) Position(ctx context.Context) (Position, bool, error) {
 // several come from one client.
 //
 // Wait returns once Parties calls wait, and the barrier then starts over for later calls. Enter and Leave are
-// for work in rounds: all begin together, and all have finished before any continues.
+// for work in rounds: all parties begin together, and no party continues until all have finished.
 //
 // Parties sets the number of parties if this call creates the barrier; the default is 2. Another handle must
-// give the same number or none. Configure changes it.
+// give the same number, or omit it. Configure changes the number.
 //
 // If the session of a client ends while it waits, the others would wait in vain. So the barrier is then
 // *broken*: all waiting calls raise [ErrBrokenBarrier], and so do later ones until Reset. A cancelled call
@@ -5803,11 +5880,11 @@ func (h BarrierSteps) Wait() *Step[int64] {
 	return s
 }
 
-// Wait waits until all parties wait, and returns the arrival number: 0 for the first one, parties - 1 for the
-// last. Use it to let one of them do what has to be done once.
+// Wait waits until all parties are waiting, and returns this call's arrival number: 0 for the first party,
+// and parties - 1 for the last. Use the number to pick one party for work that must be done only once.
 //
 // Fails with [ErrBrokenBarrier], [ErrSessionLost] if the lease is lost while waiting, and [ErrOverloaded] if
-// too many calls wait. A cancelled call no longer counts as a party, which may take up to a second.
+// too many calls wait. A cancelled call stops counting as a party within a second.
 func (h Barrier) Wait(ctx context.Context) (int64, error) {
 	return h.Step().Wait().run(ctx)
 }
@@ -5820,8 +5897,8 @@ func (h BarrierSteps) Enter() *Step[*Round] {
 	return s
 }
 
-// Enter: while a round is in progress, further calls wait for the next round. Fails with what Wait does,
-// except [ErrBrokenBarrier]. A cancelled call leaves no party behind, which may take up to a second.
+// Enter: while a round is in progress, further calls wait for the next round. Raises the same errors as Wait,
+// except [ErrBrokenBarrier]. If the call is cancelled, its party is removed within a second.
 func (h Barrier) Enter(ctx context.Context) (*Round, error) {
 	return h.Step().Enter().run(ctx)
 }
@@ -5838,7 +5915,8 @@ func (h BarrierSteps) Configure(parties int64) *Step[struct{}] {
 // Configure changes the number of parties for all clients. If at least that many calls are waiting, they all
 // return. A round that has begun keeps its parties.
 //
-// Handles that name this value or an earlier one keep working. Needs feature level 13.
+// Handles that were opened with the new number, or with an earlier number, keep working. Needs feature level
+// 13.
 func (h Barrier) Configure(ctx context.Context, parties int64) error {
 	return h.Step().Configure(parties).do(ctx)
 }
@@ -5937,10 +6015,11 @@ func (h BarrierSteps) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
-// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
-// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
-// background. Fails with [ErrTypeMismatch] if the name has another type.
+// Clients that hold a lock or another grant of the primitive lose it. Other clients get no new grant until
+// those holders have released theirs. The deletion of a map or a group waits for those releases. Watches
+// raise [ErrDeleted]. The next write creates a new primitive. Partitions are deleted one after the other. If
+// the call is cancelled, the deletion continues in the background. Fails with [ErrTypeMismatch] if the name
+// has another type.
 func (h Barrier) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -6006,8 +6085,8 @@ func (h *Round) ReleaseContext(ctx context.Context) (bool, error) {
 // … If the generator is deleted, a new generator with the same name continues after these numbers.
 //
 // The handle fetches WithBlock ids at once, by default 1,000, and Next returns most of them without waiting
-// for the cluster. So keep the handle. Ids that it has not returned are lost with it, and ids of several
-// clients are not in the order of the calls.
+// for the cluster. So reuse the handle. If you discard it, the ids that it has fetched but not returned are
+// lost. Ids from different clients are not in the order of the calls.
 type IDGenerator struct{ handle }
 
 // IDGenerator: returns a [IDGenerator], without I/O.
@@ -6049,7 +6128,8 @@ func (h IDGeneratorSteps) Take(count int64) *Step[IDRange] {
 	return s
 }
 
-// Take always waits for the cluster.
+// Take returns count consecutive ids. They are higher than the ids of all calls that ended before. Always
+// waits for the cluster.
 func (h IDGenerator) Take(ctx context.Context, count int64) (IDRange, error) {
 	return h.Step().Take(count).run(ctx)
 }
@@ -6093,10 +6173,11 @@ func (h IDGeneratorSteps) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
-// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
-// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
-// background. Fails with [ErrTypeMismatch] if the name has another type.
+// Clients that hold a lock or another grant of the primitive lose it. Other clients get no new grant until
+// those holders have released theirs. The deletion of a map or a group waits for those releases. Watches
+// raise [ErrDeleted]. The next write creates a new primitive. Partitions are deleted one after the other. If
+// the call is cancelled, the deletion continues in the background. Fails with [ErrTypeMismatch] if the name
+// has another type.
 func (h IDGenerator) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -6118,15 +6199,15 @@ func (h IDGenerator) Position(ctx context.Context) (Position, bool, error) {
 // Log is an append-only sequence of entries, which all clients can read any number of times.
 //
 // An entry has an index, from 0, which never changes. Read reads the existing entries, and Tail also follows
-// new entries. Consume does so for a named consumer, whose position the cluster remembers: after a restart of
-// the program, or of the whole cluster, it resumes where it stopped.
+// new entries. Consume follows the log as a named consumer, whose position the cluster remembers. After a
+// restart of the program, or of the whole cluster, the consumer resumes where it stopped.
 //
 // A log grows until it is trimmed: Retain limits the number, the size or the age of the entries, and Trim
-// removes the first ones. Neither waits for slow consumers. A consumer that has missed entries fails with
-// [ErrEntriesMissed], which says how many, and can then continue.
+// removes the oldest entries. Neither waits for slow consumers. A consumer that has missed entries fails with
+// [ErrEntriesMissed] with the number of missed entries. The consumer can then continue.
 //
-// Values are like a map's. Every call waits for the cluster and fails with QuorateError if that fails. Read
-// sets the consistency level of a read; the default is the handle's.
+// A log accepts the same values as a map. Every call waits for the cluster and fails with QuorateError if
+// that fails. Read sets the consistency level of a read; the default is the handle's.
 type Log[V any] struct{ handle }
 
 // LogOf returns a [Log], without I/O.
@@ -6169,8 +6250,8 @@ func (h LogSteps[V]) AppendMany(values []V) *Step[[]int64] {
 	return s
 }
 
-// AppendMany appends the entries in their order and returns their indexes. A command appends up to 200
-// entries and 1 MiB, either all of them, consecutively, or none.
+// AppendMany appends the entries in order and returns their indexes. The entries are sent in commands of up
+// to 200 entries and 1 MiB. Each command is atomic, and its entries get consecutive indexes.
 func (h Log[V]) AppendMany(ctx context.Context, values []V) ([]int64, error) {
 	return h.Step().AppendMany(values).run(ctx)
 }
@@ -6193,9 +6274,9 @@ func (h Log[V]) Get(ctx context.Context, index int64, options ...Option) (LogEnt
 
 var methodLog_Read = method{path: "/quorate.v1.LogService/Read", reads: true, lists: true, options: []parameter{{"WithFrom", 2, "int"}, {"WithRead", 3, "ReadLevel"}}}
 
-// Read iterates over the entries from the index WithFrom to the end. Begins with the first entry that is left
-// if WithFrom is removed. Fails with [ErrEntriesMissed] if entries are removed meanwhile, and [ErrDeleted] if
-// the log is deleted and written again.
+// Read iterates over the entries from the index WithFrom to the end. If the entry at WithFrom was removed,
+// iteration begins with the oldest remaining entry. Fails with [ErrEntriesMissed] if unread entries are
+// removed during the iteration, and [ErrDeleted] if the log is deleted and written again.
 //
 // Options: [WithFrom], [WithRead].
 func (h Log[V]) Read(ctx context.Context, options ...Option) iter.Seq2[LogEntry[V], error] {
@@ -6206,8 +6287,9 @@ func (h Log[V]) Read(ctx context.Context, options ...Option) iter.Seq2[LogEntry[
 var methodLog_Tail = method{path: "/quorate.v1.LogService/Tail", lists: true, cursor: newLogCursor, options: []parameter{{"WithFrom", 2, "int"}}}
 
 // Tail iterates over the entries like Read, and then waits for new entries as they are appended. Fails with
-// [ErrEntriesMissed] if it reads too slowly, [ErrCompacted] if the cluster is restored from a backup, and
-// [ErrDeleted] if the log is deleted, at the latest when it is written again.
+// [ErrEntriesMissed] if entries are removed before they are read, and [ErrCompacted] if the cluster is
+// restored from a backup. Fails with [ErrDeleted] if the log is deleted; that error may come only when the
+// log is written again.
 //
 // If WithFrom is absent, it yields only entries that are appended after the loop has begun, which may be
 // later than this call.
@@ -6223,10 +6305,10 @@ var methodLog_Consume = method{path: "/quorate.v1.LogService/Consume", pulls: tr
 // Consume follows the log like Tail, starting at a consumer's saved position. A new consumer starts at
 // WithFrom.
 //
-// Asking for the next entry means that the last one is done. The position is saved whenever the consumer has
-// read everything, and after 100 entries. So a consumer that stops gets up to 100 entries again; Save saves
-// an exact position. Use one consumer of a name at a time, for example under a lock: two of them both get
-// every entry.
+// Asking for the next entry marks the previous entry as done. The position is saved whenever the consumer has
+// read everything, and after every 100 entries. So a restarted consumer may get up to 100 entries again; Save
+// saves an exact position. Run only one consumer with a given name at a time, for example under a lock. Two
+// consumers with the same name both get every entry.
 //
 // Fails with [ErrEntriesMissed] once if entries were removed unread. Iterate again to continue after them. If
 // the cluster is restored from a backup, the consumer resumes at the position that was saved there.
@@ -6248,9 +6330,9 @@ func (h LogSteps[V]) Save(consumer string, next int64, options ...Option) *Step[
 	return s
 }
 
-// Save saves the index of the next entry that a consumer wants. An index below the saved one is ignored,
-// unless WithBack is true: then the consumer gets entries again. Stop the consumer first, or it overwrites
-// this position.
+// Save saves a consumer's position: the index of the next entry that it wants. An index below the saved
+// position is ignored, unless WithBack is true. With WithBack, the consumer gets entries again. Stop the
+// consumer first, or it overwrites this position.
 //
 // Options: [WithBack].
 func (h Log[V]) Save(ctx context.Context, consumer string, next int64, options ...Option) error {
@@ -6332,9 +6414,9 @@ func (h LogSteps[V]) Retain(options ...Option) *Step[struct{}] {
 	return s
 }
 
-// Retain sets the log's retention limits: a number of entries, the size of their values in bytes, and their
-// age. nothing means no limit. The first entries are removed when one of these is exceeded. Size and age may
-// be exceeded by 3 % for a while, and the size limit never removes the last entry.
+// Retain sets the log's retention limits: the number of entries, the total size of their values in bytes, and
+// their age. nothing means no limit. The oldest entries are removed when any limit is exceeded. Size and age
+// may be exceeded by 3 % for a while, and the size limit never removes the newest entry.
 //
 // Options: [WithEntries], [WithSize], [WithAge] ([Forever]: never).
 func (h Log[V]) Retain(ctx context.Context, options ...Option) error {
@@ -6373,8 +6455,9 @@ func (h Log[V]) Size(ctx context.Context, options ...Option) (int64, error) {
 
 var methodLog_Watch = method{path: "/quorate.v1.LogService/Watch", position: 2, options: []parameter{{"After", 2, "position"}, {"WithInitial", 3, "bool"}, {"WithProgress", 4, "bool"}}}
 
-// Watch watches the changes from now on. An entry that is appended is "put", with its index as key. "trimmed"
-// means that the entries before the event's key are removed. The options are those of "watch".
+// Watch watches the changes from now on. Each appended entry is a "put" event, whose key is the entry's
+// index. A "trimmed" event means that the entries before the event's key are removed. The options are those
+// of "watch".
 //
 // Options: [After], [WithInitial], [WithProgress].
 func (h Log[V]) Watch(ctx context.Context, options ...Option) iter.Seq2[LogEvent[V], error] {
@@ -6405,10 +6488,11 @@ func (h LogSteps[V]) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
-// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
-// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
-// background. Fails with [ErrTypeMismatch] if the name has another type.
+// Clients that hold a lock or another grant of the primitive lose it. Other clients get no new grant until
+// those holders have released theirs. The deletion of a map or a group waits for those releases. Watches
+// raise [ErrDeleted]. The next write creates a new primitive. Partitions are deleted one after the other. If
+// the call is cancelled, the deletion continues in the background. Fails with [ErrTypeMismatch] if the name
+// has another type.
 func (h Log[V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -6429,10 +6513,10 @@ func (h Log[V]) Position(ctx context.Context) (Position, bool, error) {
 
 // Machine is a replicated state machine of your own class; see StateMachine.
 //
-// WithKind is the class, or its name, which stands for its version 1; "Seats:2" selects version 2. The nodes
-// must have loaded the class: quorate serve --machine MODULE. The first call creates the machine. With a
-// class of a higher version than the machine's, the first command upgrades it, once all nodes know that
-// version. Without WithKind you use the machine as it is.
+// WithKind is the class or its name. A plain name means version 1; "Seats:2" selects version 2. The nodes
+// must have loaded the class: quorate serve --machine MODULE. The first call creates the machine. If WithKind
+// has a higher version than the machine, the first command upgrades the machine, provided that all nodes have
+// loaded that version. Without WithKind, calls use the machine's current class and version.
 //
 // Every call waits for the cluster and fails with QuorateError if that fails. While the session lives, a
 // command takes effect exactly once, however often the client has to send it. [ErrCommandRefused] has the
@@ -6482,8 +6566,9 @@ func (h MachineSteps[K, V]) Ask(query string, arguments []V, options ...Option) 
 }
 
 // Ask returns the result of the query with this name, or nothing if the machine does not exist. Fails with
-// [ErrUpgradeNeeded] if the machine runs an older version than WithKind, and that class says version=. With
-// WithAutoUpgrade, it upgrades the machine instead, which needs the right to write.
+// [ErrUpgradeNeeded] if the machine runs an older version than WithKind, and WithKind is declared with
+// version=. With WithAutoUpgrade, the call upgrades the machine instead of raising, which needs the right to
+// write.
 //
 // Options: [WithRead], [WithAutoUpgrade].
 func (h Machine[K, V]) Ask(ctx context.Context, query string, arguments []V, options ...Option) (V, error) {
@@ -6498,8 +6583,8 @@ func (h MachineSteps[K, V]) Upgrade() *Step[int64] {
 	return s
 }
 
-// Upgrade converts the machine to the version of WithKind, as its next command would. Returns the version
-// that it runs now, which may be a later one. Needs feature level 15.
+// Upgrade converts the machine to the version of WithKind, as the handle's next command would. Returns the
+// version that the machine runs now, which may be later than WithKind. Needs feature level 15.
 func (h Machine[K, V]) Upgrade(ctx context.Context) (int64, error) {
 	return h.Step().Upgrade().run(ctx)
 }
@@ -6539,9 +6624,9 @@ func (h MachineSteps[K, V]) Retry(id int64) *Step[bool] {
 	return s
 }
 
-// Retry runs a failed timer or hook again, after an upgrade to the version of WithKind. Returns false if no
-// failed call has this id. If the call fails again, it stays in the list of failed calls, and this method
-// raises its error.
+// Retry upgrades the machine to the version of WithKind if necessary, and then runs a failed timer or hook
+// again. Returns false if no failed call has this id. If the call fails again, it stays in the list of failed
+// calls, and this method raises its error.
 func (h Machine[K, V]) Retry(ctx context.Context, id int64) (bool, error) {
 	return h.Step().Retry(id).run(ctx)
 }
@@ -6594,10 +6679,11 @@ func (h MachineSteps[K, V]) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
-// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
-// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
-// background. Fails with [ErrTypeMismatch] if the name has another type.
+// Clients that hold a lock or another grant of the primitive lose it. Other clients get no new grant until
+// those holders have released theirs. The deletion of a map or a group waits for those releases. Watches
+// raise [ErrDeleted]. The next write creates a new primitive. Partitions are deleted one after the other. If
+// the call is cancelled, the deletion continues in the background. Fails with [ErrTypeMismatch] if the name
+// has another type.
 func (h Machine[K, V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -6618,16 +6704,16 @@ func (h Machine[K, V]) Position(ctx context.Context) (Position, bool, error) {
 
 // Tree: nodes by path, such as /config/db, each with a value and any number of children.
 //
-// A path has up to 100 names and 1 KiB in UTF-8, with a slash before each name. Names are any text without
-// slashes and zero bytes, but not . and ... The top, /, always exists and has no value. Values are those of a
-// map.
+// A path has up to 100 names and 1 KiB in UTF-8, with a slash before each name. A name is any text without
+// slashes or zero bytes, except . and ... The root, /, always exists and has no value. A tree accepts the
+// same values as a map.
 //
-// A node made with WithSession lives as long as this client's session, like such an entry of a map, and has
-// no children. With WithSequential the cluster adds a new number to the name. Programs written for ZooKeeper
-// build locks and elections from these two options; Quorate has dedicated types for both.
+// A node made with WithSession lives as long as this client's session, and cannot have children. With
+// WithSequential the cluster adds a new number to the name. Programs written for ZooKeeper build locks and
+// elections from these two options; Quorate has dedicated types for both.
 //
-// The whole tree is in one Raft group, so calls take effect one after the other. They cost the same at any
-// depth.
+// The whole tree is in one Raft group, so calls take effect one after the other. The cost of a call does not
+// depend on the node's depth.
 //
 // Every call waits for the cluster and fails with QuorateError if that fails. While the session lives, a
 // write takes effect exactly once, however often the client has to send it. Read sets the consistency level
@@ -6662,11 +6748,11 @@ func (h TreeSteps[V]) Create(path string, options ...Option) OptionalStep[string
 
 // Create creates a node and returns its path, or nothing if it exists.
 //
-// - WithRecursive also creates the nodes above it that are missing, with the value null. Otherwise
-// [ErrNoParent] is raised if the node above does not exist.
+// - WithRecursive also creates missing ancestors, with the value null. Otherwise [ErrNoParent] is raised if
+// the parent does not exist.
 //
-// - WithSession: the node ends with this client's session. The call fails with [ErrSessionLost] if the lease
-// is lost meanwhile. If it is cancelled, the node is removed again.
+// - WithSession: the node is removed when this client's session ends. The call fails with [ErrSessionLost] if
+// the lease is lost meanwhile. If the call is cancelled, the node is removed again.
 //
 // - WithSequential adds a number of 16 digits to the path, so that the node is always new. Numbers only grow
 // in a tree, and are never used again; some may be skipped.
@@ -6686,11 +6772,11 @@ func (h TreeSteps[V]) Put(path string, value V, options ...Option) *Step[int64] 
 	return s
 }
 
-// Put sets the value of a node, or creates the node with it, and returns the value's revision. WithRecursive
-// is as for Create. A node that exists keeps its session.
+// Put sets the value of a node, and returns the value's revision. Creates the node if it does not exist.
+// WithRecursive is as for Create. An existing node that is bound to a session stays bound to it.
 //
-// The change is atomic. A new node takes a second request: the first one finds that there is nothing to set.
-// If other clients remove and create the node in between, the call starts over.
+// The change is atomic. Creating a node takes two requests: the call first tries to set the node, and then
+// creates it. If another client creates the node in between, the call starts over.
 //
 // Options: [WithRecursive].
 func (h Tree[V]) Put(ctx context.Context, path string, value V, options ...Option) (int64, error) {
@@ -6756,8 +6842,9 @@ func (h TreeSteps[V]) Set(path string, value V, options ...Option) OptionalStep[
 	return OptionalStep[int64]{s}
 }
 
-// Set: sets the value of an existing node and returns its new revision. With WithRevision, only if the value
-// still has it. Returns nothing if nothing was changed. The node's session stays.
+// Set: sets the value of an existing node and returns its new revision. If WithRevision is given, the value
+// is set only if it still has that revision. Returns nothing if nothing was changed. A node that is bound to
+// a session stays bound to it.
 //
 // Options: [WithRevision].
 func (h Tree[V]) Set(ctx context.Context, path string, value V, options ...Option) (int64, bool, error) {
@@ -6773,11 +6860,13 @@ func (h TreeSteps[V]) Remove(path string, options ...Option) *Step[bool] {
 	return s
 }
 
-// Remove removes a node, with WithRevision only if its value still has it. Returns whether it did.
+// Remove removes a node, and returns whether it did. If WithRevision is given, the node is removed only if
+// its value still has that revision.
 //
-// WithRecursive also removes all nodes below. Otherwise [ErrHasChildren] is raised if there are any. Up to
-// 150 nodes disappear atomically; a larger subtree is removed in batches, children first, so that no node is
-// ever without its parent. If the call fails or is cancelled then, some may have been removed.
+// WithRecursive also removes all descendants. Without it, [ErrHasChildren] is raised if the node has
+// children. Up to 150 nodes disappear atomically; a larger subtree is removed in batches, children first, so
+// that no node is ever without its parent. If the removal of a large subtree fails or is cancelled, some
+// nodes may have been removed.
 //
 // Options: [WithRecursive], [WithRevision].
 func (h Tree[V]) Remove(ctx context.Context, path string, options ...Option) (bool, error) {
@@ -6786,8 +6875,8 @@ func (h Tree[V]) Remove(ctx context.Context, path string, options ...Option) (bo
 
 var methodTree_Children = method{path: "/quorate.v1.TreeService/Children", reads: true, lists: true, options: []parameter{{"WithPath", 2, "str"}, {"WithRead", 3, "ReadLevel"}}}
 
-// Children iterates over the names of the nodes right below WithPath, in order. Each page of up to 1,000 is
-// read atomically. There are none if the node does not exist.
+// Children iterates over the names of the direct children of WithPath, in order. Each page of up to 1,000
+// names is read atomically. Yields nothing if the node does not exist.
 //
 // Options: [WithPath] (Default: '/'), [WithRead].
 func (h Tree[V]) Children(ctx context.Context, options ...Option) iter.Seq2[string, error] {
@@ -6836,8 +6925,8 @@ func (h Tree[V]) Clear(ctx context.Context) error {
 
 var methodTree_Watch = method{path: "/quorate.v1.TreeService/Watch", position: 2, options: []parameter{{"WithPath", 2, "str"}, {"After", 3, "position"}, {"WithInitial", 4, "bool"}, {"WithPrevious", 5, "bool"}, {"WithProgress", 6, "bool"}}}
 
-// Watch watches a node and all nodes below it. The path is the event's key. Each node that a call removes has
-// an event of its own, unless the tree is cleared.
+// Watch watches a node and all nodes below it. An event's key is the path of the changed node. Each removed
+// node has an event of its own, except when the whole tree is cleared.
 //
 // "initial" first lists the existing nodes as "listed" events. The other options are those of a map's
 // "watch".
@@ -6871,10 +6960,11 @@ func (h TreeSteps[V]) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
-// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
-// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
-// background. Fails with [ErrTypeMismatch] if the name has another type.
+// Clients that hold a lock or another grant of the primitive lose it. Other clients get no new grant until
+// those holders have released theirs. The deletion of a map or a group waits for those releases. Watches
+// raise [ErrDeleted]. The next write creates a new primitive. Partitions are deleted one after the other. If
+// the call is cancelled, the deletion continues in the background. Fails with [ErrTypeMismatch] if the name
+// has another type.
 func (h Tree[V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -6893,17 +6983,17 @@ func (h Tree[V]) Position(ctx context.Context) (Position, bool, error) {
 	return h.Step().Position().find(ctx)
 }
 
-// KV: entries by key, for programs that know etcd: transactions that compare and then write, reads at earlier
-// revisions, and leases.
+// KV is a key-value store for programs that know etcd. It offers transactions that compare and then write,
+// reads at earlier revisions, and leases.
 //
 // Keys and values are those of a map, and keys have the order of a sorted map. The whole key space is in one
 // Raft group, so all calls take effect one after the other. Each change has a *revision*, a number that only
 // grows. Revisions are not consecutive. The changes of a transaction have the same revision.
 //
 // Every earlier revision can be read until the history is compacted: with Compact, or automatically with
-// KeepHistory. Without either, the history grows with every change. Reading an earlier revision than the
-// oldest one fails with [ErrCompacted], which names the oldest revision. So does reading a revision from
-// before the key space was created, such as one of a deleted key space of the same name.
+// KeepHistory. Without either, the history grows with every change. Reading a compacted revision fails with
+// [ErrCompacted], which names the oldest readable revision. The same error is raised for a revision from
+// before the key space was created, for example from a deleted key space of the same name.
 //
 // Use a map where no transactions or earlier revisions are needed: it spreads its load over many groups.
 //
@@ -6938,8 +7028,8 @@ func (h KVSteps[K, V]) Get(key K, options ...Option) OptionalStep[V] {
 	return OptionalStep[V]{s}
 }
 
-// Get returns the value of key, or nothing if there is no entry. With WithRevision, as it was at that
-// revision. Fails with [ErrUnreadable] if the stored bytes are not a valid value.
+// Get returns the value of key, or nothing if there is no entry. With WithRevision, returns the value as it
+// was at that revision. Fails with [ErrUnreadable] if the stored bytes are not a valid value.
 //
 // Options: [WithRevision], [WithRead].
 func (h KV[K, V]) Get(ctx context.Context, key K, options ...Option) (V, bool, error) {
@@ -6955,8 +7045,8 @@ func (h KVSteps[K, V]) Entry(key K, options ...Option) OptionalStep[KVEntry[V]] 
 	return OptionalStep[KVEntry[V]]{s}
 }
 
-// Entry returns the entry of key with its revisions and its lease, or nothing. With WithRevision, as it was
-// at that revision.
+// Entry returns the entry of key with its revisions and its lease, or nothing. With WithRevision, returns the
+// entry as it was at that revision.
 //
 // Options: [WithRevision], [WithRead].
 func (h KV[K, V]) Entry(ctx context.Context, key K, options ...Option) (KVEntry[V], bool, error) {
@@ -7060,13 +7150,14 @@ func (h KVSteps[K, V]) Transact(checks []Check[K, V], then []KVStep[K, V], other
 	return s
 }
 
-// Transact runs the steps of then if all checks hold, and those of otherwise if not, atomically. Without
-// checks it runs then.
+// Transact: atomically runs the steps of then if all checks hold, and the steps of otherwise if they do not.
+// Without checks it runs then.
 //
-// Steps are Put, Remove and Get, and each sees what the earlier ones did. A transaction has up to 128 checks
-// and steps, 1 MiB of values and 8 ranges, from which it reads up to 1,000 entries. It fails with
-// [ErrTooLarge] beyond that, [ErrCommandRefused] if a lease has ended, and [ErrOverloaded] for a moment if
-// thousands of entries of a range were removed just now. Then nothing has changed.
+// Steps are Put, Remove and Get, and each sees what the earlier ones did. A transaction may have up to 128
+// checks and steps, 1 MiB of values and 8 ranges. It may read up to 1,000 entries from its ranges. Fails with
+// [ErrTooLarge] beyond these limits, and [ErrCommandRefused] if a lease has ended. Fails with [ErrOverloaded]
+// for a short time after thousands of entries of a range were removed. After any of these errors, nothing has
+// changed.
 func (h KV[K, V]) Transact(ctx context.Context, checks []Check[K, V], then []KVStep[K, V], otherwise []KVStep[K, V]) (TransactionResult[K, V], error) {
 	return h.Step().Transact(checks, then, otherwise).run(ctx)
 }
@@ -7076,8 +7167,9 @@ var methodKv_Range = method{path: "/quorate.v1.KvService/Range", reads: true, li
 // Range iterates over keys and values from WithStart to before WithEnd, in order. A bound of nothing is open.
 // WithLimit is the maximum number of entries to return. WithReverse begins with the last entry.
 //
-// All entries are shown as they were at one revision: WithRevision, or that of the first answer. They are
-// read in pages, so [ErrCompacted] is raised if that revision is compacted meanwhile.
+// All entries are shown as they were at one revision: WithRevision if given, and otherwise the revision of
+// the first page. They are read in pages, so [ErrCompacted] is raised if that revision is compacted
+// meanwhile.
 //
 // Options: [WithStart], [WithEnd], [WithRevision], [WithLimit], [WithReverse], [WithRead].
 func (h KV[K, V]) Range(ctx context.Context, options ...Option) iter.Seq2[Pair[K, V], error] {
@@ -7098,8 +7190,9 @@ func (h KV[K, V]) Prefix(ctx context.Context, prefix K, options ...Option) iter.
 
 var methodKv_Pages = method{path: "/quorate.v1.KvService/Pages", reads: true, lists: true, options: []parameter{{"WithStart", 2, "key"}, {"WithEnd", 3, "key"}, {"WithPrefix", 4, "key"}, {"WithRevision", 5, "int"}, {"WithLimit", 6, "int"}, {"WithReverse", 7, "bool"}, {"WithRead", 8, "ReadLevel"}}}
 
-// Pages iterates over the pages of a range, or of a prefix: up to 1,000 keys and entries each, and 256 KiB.
-// All pages show the same revision, page.position.revision(0). An empty range has one page.
+// Pages iterates over the pages of a range, or of a prefix. Each page has up to 1,000 pairs of key and entry,
+// and up to 256 KiB. All pages show the same revision, page.position.revision(0). An empty range has one
+// page.
 //
 // Options: [WithStart], [WithEnd], [WithPrefix], [WithRevision], [WithLimit], [WithReverse], [WithRead].
 func (h KV[K, V]) Pages(ctx context.Context, options ...Option) iter.Seq2[KeyKVEntryPage[K, V], error] {
@@ -7135,7 +7228,8 @@ func (h KVSteps[K, V]) Size(options ...Option) *Step[int64] {
 	return s
 }
 
-// Size returns the number of all entries, or of those in a range or with a prefix, now or at WithRevision.
+// Size counts the entries: all of them, those in a range, or those with a prefix. With WithRevision, counts
+// them as they were at that revision.
 //
 // Options: [WithStart], [WithEnd], [WithPrefix], [WithRevision], [WithRead].
 func (h KV[K, V]) Size(ctx context.Context, options ...Option) (int64, error) {
@@ -7154,7 +7248,8 @@ func (h KVSteps[K, V]) RemoveRange(options ...Option) *Step[bool] {
 // however many there are. Returns whether there were any. Fails with [ErrInvalidArgument] without an
 // argument: see Clear.
 //
-// Watches report up to eight entries one by one, and more of them as one range_removed event.
+// If at most eight entries are removed, watches get one event for each. Otherwise they get a single
+// range_removed event.
 //
 // Options: [WithStart], [WithEnd], [WithPrefix].
 func (h KV[K, V]) RemoveRange(ctx context.Context, options ...Option) (bool, error) {
@@ -7210,8 +7305,8 @@ func (h KVSteps[K, V]) Compact(revision int64) *Step[struct{}] {
 }
 
 // Compact discards the history before revision. Earlier revisions can no longer be read, and no watch can
-// begin there. Does nothing if that history is already discarded. Fails with [ErrCommandRefused] for a later
-// revision than the current one.
+// begin there. Does nothing if that history is already discarded. Fails with [ErrCommandRefused] if revision
+// is in the future.
 func (h KV[K, V]) Compact(ctx context.Context, revision int64) error {
 	return h.Step().Compact(revision).do(ctx)
 }
@@ -7250,12 +7345,13 @@ var methodKv_Watch = method{path: "/quorate.v1.KvService/Watch", position: 2, op
 
 // Watch watches the changes from now on.
 //
-// "revision" continues after that revision, such as the one at which you have read; 0 begins with the first
-// change. Fails with [ErrCompacted] if the history begins later or the key space no longer exists, and
-// [ErrBadPosition] if it was deleted and created again since. The other options are those of a map's "watch".
+// With "revision", the watch begins after that revision, for example after the revision of your last read. 0
+// begins with the first change. Fails with [ErrCompacted] if the history begins later or the key space no
+// longer exists, and [ErrBadPosition] if it was deleted and created again since. The other options are those
+// of a map's "watch".
 //
 // Besides a map's events there is "range_removed": many entries were removed at once. A watch of a key or a
-// prefix gets this event only if the range has such keys.
+// prefix gets this event only if the range overlaps the watched keys.
 //
 // Options: [WithKey], [WithPrefix], [WithRevision], [After], [WithInitial], [WithPrevious], [WithProgress].
 func (h KV[K, V]) Watch(ctx context.Context, options ...Option) iter.Seq2[KVEvent[K, V], error] {
@@ -7286,10 +7382,11 @@ func (h KVSteps[K, V]) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
-// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
-// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
-// background. Fails with [ErrTypeMismatch] if the name has another type.
+// Clients that hold a lock or another grant of the primitive lose it. Other clients get no new grant until
+// those holders have released theirs. The deletion of a map or a group waits for those releases. Watches
+// raise [ErrDeleted]. The next write creates a new primitive. Partitions are deleted one after the other. If
+// the call is cancelled, the deletion continues in the background. Fails with [ErrTypeMismatch] if the name
+// has another type.
 func (h KV[K, V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
@@ -7308,15 +7405,16 @@ func (h KV[K, V]) Position(ctx context.Context) (Position, bool, error) {
 	return h.Step().Position().find(ctx)
 }
 
-// KVLease is a lease of a key space. The entries that were put with it are removed when it ends: up to 150 of
-// them atomically, more in parts.
+// KVLease is a lease of a key space. When it ends, the entries that were put with it are removed. Up to 150
+// entries are removed atomically, and more entries are removed in several steps.
 //
 // A lease without a time to live lasts as long as this client's session, so the entries show that the program
 // is alive.
 //
 // A lease with a time to live ends that long after the last Renew, whatever happens to this client. After an
-// outage of the cluster, such as a leader change, that time starts again, up to five minutes. State and lost
-// then say what the last call found, and remaining is 0: ask Info.
+// outage of the cluster, such as a leader change, the time to live starts again, but for at most five
+// minutes. For such a lease, State and lost only reflect the last call, and remaining is always 0. Use Info
+// to get the remaining time.
 type KVLease[K comparable] struct{ handle }
 
 // Lease returns a [KVLease], without I/O.
@@ -7378,7 +7476,7 @@ func (h KVLease[K]) Info(ctx context.Context, options ...Option) (LeaseInfo, boo
 
 var methodKvLease_Keys = method{path: "/quorate.v1.KvLeaseService/Keys", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
-// Keys iterates over the keys of the entries that end with the lease, in order.
+// Keys:
 //
 // Options: [WithRead].
 func (h KVLease[K]) Keys(ctx context.Context, options ...Option) iter.Seq2[K, error] {
@@ -7386,15 +7484,16 @@ func (h KVLease[K]) Keys(ctx context.Context, options ...Option) iter.Seq2[K, er
 	return s.list(ctx)
 }
 
-// Etcd is the entries that etcd's clients see, for Python programs: the same keys and values, as bytes, and
-// the same revisions.
+// Etcd is a key space that Python programs share with etcd's clients. Both see the same keys and values, as
+// bytes, and the same revisions.
 //
-// Nodes that serve etcd's API use each namespace's key space with the name etcd, which is also this handle's
-// default name. Its revisions are etcd's: the first change has revision 2, and each call that changes
-// something adds 1. Keys and values that are given as text are encoded as UTF-8.
+// In each namespace, the etcd API serves the key space named etcd. That is also this handle's default name.
+// Revisions are numbered as in etcd: the first change has revision 2, and each call that changes something
+// adds 1. Keys and values that are given as text are encoded as UTF-8.
 //
-// Every earlier revision can be read until Compact. Reading an older one fails with [ErrCompacted]. After a
-// restore from a backup, and if the key space is deleted and created again, the revisions skip far ahead.
+// Every earlier revision can be read until Compact. Reading a compacted revision fails with [ErrCompacted].
+// The revisions skip far ahead after a restore from a backup, and after the key space is deleted and created
+// again.
 //
 // Programs that need no compatibility with etcd are better served by KV. Every call waits for the cluster and
 // fails with QuorateError if that fails. While the session lives, a write takes effect exactly once. Read
@@ -7427,8 +7526,8 @@ func (h EtcdSteps) Get(key []byte, options ...Option) OptionalStep[[]byte] {
 	return OptionalStep[[]byte]{s}
 }
 
-// Get returns the value of key, or nothing if there is no entry. With WithRevision, as it was at that
-// revision.
+// Get returns the value of key, or nothing if there is no entry. With WithRevision, returns the value as it
+// was at that revision.
 //
 // Options: [WithRevision], [WithRead].
 func (h Etcd) Get(ctx context.Context, key []byte, options ...Option) ([]byte, bool, error) {
@@ -7444,8 +7543,8 @@ func (h EtcdSteps) Entry(key []byte, options ...Option) OptionalStep[EtcdEntry] 
 	return OptionalStep[EtcdEntry]{s}
 }
 
-// Entry returns the entry of key with its revisions and its lease, or nothing. With WithRevision, as it was
-// at that revision.
+// Entry returns the entry of key with its revisions and its lease, or nothing. With WithRevision, returns the
+// entry as it was at that revision.
 //
 // Options: [WithRevision], [WithRead].
 func (h Etcd) Entry(ctx context.Context, key []byte, options ...Option) (EtcdEntry, bool, error) {
@@ -7463,7 +7562,7 @@ func (h EtcdSteps) Put(key []byte, value []byte, options ...Option) *Step[int64]
 }
 
 // Put sets the entry and returns its revision. With the id of a WithLease, the entry is removed when that
-// lease ends. Fails with [ErrCommandRefused] if it has already ended.
+// lease ends. Fails with [ErrCommandRefused] if the lease has already ended.
 //
 // Options: [WithLease].
 func (h Etcd) Put(ctx context.Context, key []byte, value []byte, options ...Option) (int64, error) {
@@ -7498,8 +7597,8 @@ func (h EtcdSteps) Replace(key []byte, value []byte, revision int64, options ...
 	return s
 }
 
-// Replace sets the entry if it was last changed at revision or, with 0, if there is no entry. Returns whether
-// it did.
+// Replace sets the entry only if it was last changed at revision. With revision=0, sets it only if it does
+// not exist. Returns whether the entry was set.
 //
 // Options: [WithLease].
 func (h Etcd) Replace(ctx context.Context, key []byte, value []byte, revision int64, options ...Option) (bool, error) {
@@ -7534,12 +7633,12 @@ func (h EtcdSteps) Transact(checks []EtcdCheck, then []EtcdStep, otherwise []Etc
 	return s
 }
 
-// Transact runs the steps of then if all checks hold, and those of otherwise if not, atomically.
+// Transact: atomically runs the steps of then if all checks hold, and the steps of otherwise if they do not.
 //
 // Steps are EtcdPut, EtcdDelete, EtcdRange and EtcdTransaction. The rules are etcd's: up to 128 checks and
 // 128 steps in each branch, and no key twice among puts and deletes. Each result shows the state at its own
-// step, however large it is. Fails with [ErrCommandRefused] with etcd's own text, and [ErrTooLarge] for a
-// request of more than 1.5 MiB.
+// step, even if the result is very large. Fails with [ErrCommandRefused] with etcd's own text, and
+// [ErrTooLarge] for a request of more than 1.5 MiB.
 func (h Etcd) Transact(ctx context.Context, checks []EtcdCheck, then []EtcdStep, otherwise []EtcdStep) (EtcdResult, error) {
 	return h.Step().Transact(checks, then, otherwise).run(ctx)
 }
@@ -7550,8 +7649,9 @@ var methodEtcd_Range = method{path: "/quorate.v1.EtcdService/Range", reads: true
 // WithPrefix, in order. A bound of nothing is open. WithLimit is the maximum number of entries to return.
 // WithReverse begins with the last entry.
 //
-// All entries are shown as they were at one revision: WithRevision, or that of the first answer. They are
-// read in pages, so [ErrCompacted] is raised five seconds after that revision was compacted.
+// All entries are shown as they were at one revision: WithRevision if given, and otherwise the revision of
+// the first page. The entries are read in pages. If that revision is compacted meanwhile, the iteration can
+// continue for five seconds, and then fails with [ErrCompacted].
 //
 // Options: [WithStart], [WithEnd], [WithPrefix], [WithRevision], [WithLimit], [WithReverse], [WithRead].
 func (h Etcd) Range(ctx context.Context, options ...Option) iter.Seq2[EtcdEntry, error] {
@@ -7567,7 +7667,8 @@ func (h EtcdSteps) Size(options ...Option) *Step[int64] {
 	return s
 }
 
-// Size returns the number of all entries, or of those in a range or with a prefix, now or at WithRevision.
+// Size counts the entries: all of them, those in a range, or those with a prefix. With WithRevision, counts
+// them as they were at that revision.
 //
 // Options: [WithStart], [WithEnd], [WithPrefix], [WithRevision], [WithRead].
 func (h Etcd) Size(ctx context.Context, options ...Option) (int64, error) {
@@ -7618,7 +7719,7 @@ func (h EtcdSteps) Renew(lease int64) *Step[bool] {
 }
 
 // Renew restarts the lease's time to live. Returns false if the lease has ended. An outage of the cluster,
-// such as a leader change, also restarts the time to live, but grants at most five minutes.
+// such as a leader change, also restarts the time to live, but then for at most five minutes.
 func (h Etcd) Renew(ctx context.Context, lease int64) (bool, error) {
 	return h.Step().Renew(lease).run(ctx)
 }
@@ -7678,7 +7779,7 @@ func (h EtcdSteps) LeaseKeys(lease int64, options ...Option) *Step[[][]byte] {
 	return s
 }
 
-// LeaseKeys returns the keys of the entries that end with the lease, in order.
+// LeaseKeys returns the keys of the entries that are attached to the lease, in order.
 //
 // Options: [WithRead].
 func (h Etcd) LeaseKeys(ctx context.Context, lease int64, options ...Option) ([][]byte, error) {
@@ -7695,8 +7796,8 @@ func (h EtcdSteps) Compact(revision int64) *Step[struct{}] {
 }
 
 // Compact discards the history before revision. Earlier revisions can no longer be read, and no watch can
-// begin there. Fails with [ErrCommandRefused] for a later revision than the current one, and [ErrCompacted]
-// if an earlier call named this revision or a later one.
+// begin there. Fails with [ErrCommandRefused] if revision is in the future. Fails with [ErrCompacted] if the
+// history is already compacted to this revision or beyond.
 func (h Etcd) Compact(ctx context.Context, revision int64) error {
 	return h.Step().Compact(revision).do(ctx)
 }
@@ -7720,12 +7821,12 @@ var methodEtcd_Watch = method{path: "/quorate.v1.EtcdService/Watch", position: 2
 
 // Watch watches the changes from now on.
 //
-// "revision" continues after that revision, such as the one at which you have read; 0 begins with the first
-// change. Fails with [ErrCompacted] if the history begins later. "key" or "prefix" limit the events, and
-// "previous" adds the entries as they were before. "position" continues another watch.
+// With "revision", the watch begins after that revision, for example after the revision of your last read. 0
+// begins with the first change. Fails with [ErrCompacted] if the history begins later. "key" or "prefix"
+// limit the events, and "previous" adds the entries as they were before. "position" continues another watch.
 //
-// Events are "put" and "removed". The value is an "EtcdEntry", or nothing for a removal, including one at the
-// end of a lease.
+// Events are "put" and "removed". The value is an "EtcdEntry", or nothing for a removal. The end of a lease
+// also counts as a removal.
 //
 // Options: [WithKey], [WithPrefix], [WithRevision], [WithPrevious], [WithProgress], [After].
 func (h Etcd) Watch(ctx context.Context, options ...Option) iter.Seq2[EtcdEvent, error] {
@@ -7756,10 +7857,11 @@ func (h EtcdSteps) Delete() *Step[bool] {
 
 // Delete deletes the primitive and its contents. Returns whether this call did it.
 //
-// Its holders lose their grants, and other clients get none until the holders have released theirs. Deleting
-// a map or a group waits for that. Watches raise [ErrDeleted]. The next write creates a new primitive.
-// Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
-// background. Fails with [ErrTypeMismatch] if the name has another type.
+// Clients that hold a lock or another grant of the primitive lose it. Other clients get no new grant until
+// those holders have released theirs. The deletion of a map or a group waits for those releases. Watches
+// raise [ErrDeleted]. The next write creates a new primitive. Partitions are deleted one after the other. If
+// the call is cancelled, the deletion continues in the background. Fails with [ErrTypeMismatch] if the name
+// has another type.
 func (h Etcd) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }

@@ -110,11 +110,12 @@ func getStrIntPair(m field, it *Pair[string, int64]) {
 	}
 }
 
-// HeldLocks: several locks that this client holds until it releases them together, or loses the lease of one.
+// HeldLocks: several locks that this client holds together. The client holds them until it releases them all,
+// or loses the lease of any of them.
 //
 // Each lock has its own fencing token: send held.tokens[name] to the resource that the lock Name protects.
-// Token is only the highest of them. The next holder of one of the locks may get a lower one, which a
-// resource that has seen Token would reject.
+// Token is only the highest of them. Do not send Token to a resource: the next holder of that resource's lock
+// may get a lower token, and the resource would reject it.
 type HeldLocks struct {
 	Lease
 
@@ -213,7 +214,8 @@ type Entry[V any] struct {
 	// When the entry expires, in milliseconds of the group's log time, or nothing if it never does.
 	Expires *int64
 
-	// The number of the session that the entry ends with, or nothing if it is not bound to a session.
+	// The number of the session that the entry is bound to, or nothing. A bound entry is removed when its session
+	// ends.
 	Session *int64
 }
 
@@ -406,7 +408,8 @@ func getMapEvent[K comparable, V any](m field, it *MapEvent[K, V]) {
 	}
 }
 
-// Grant is a lock that this client holds until it releases it or loses its lease.
+// Grant is a lock that this client holds. The client holds the lock until it releases this grant or loses its
+// lease.
 type Grant struct {
 	Lease
 
@@ -580,7 +583,7 @@ func getQueueEvent[V any](m field, it *QueueEvent[V]) {
 	}
 }
 
-// Term is the leadership of this client, until it resigns, loses its lease or is deposed.
+// Term: this client's term as the leader. It lasts until the client resigns, loses its lease or is deposed.
 type Term struct {
 	Lease
 
@@ -620,7 +623,7 @@ type Leadership[V any] struct {
 	// The leader's fencing token, which grows with each leader; 0 if there is no leader.
 	Term int64
 
-	// The waiting candidates in their order. Only Leadership fills it.
+	// The waiting candidates, in the order in which they would lead. Only Leadership fills this field.
 	Candidates []Candidate[V]
 }
 
@@ -639,7 +642,7 @@ func getLeadership[V any](m field, it *Leadership[V]) {
 
 // Candidate is a candidate in an election; the leader is also a candidate.
 type Candidate[V any] struct {
-	// Identifies this candidacy: the revision at which it began.
+	// The id of this candidacy. It is the revision at which the candidacy began.
 	ID int64
 
 	// The number of the candidate's session in the election's group.
@@ -769,11 +772,13 @@ func getListEvent[V any](m field, it *ListEvent[V]) {
 	}
 }
 
-// Task is a task that this worker has until it finishes it or loses its lease.
+// Task is a task that is assigned to this worker. The worker keeps it until it finishes the task or loses its
+// lease.
 //
-// If the call that took the task had to wait, the client assumes that the answer took at most a tenth of the
-// timeout. After Extend it assumes nothing. If the task is removed or its queue cleared, no other worker gets
-// it, and this one finds out when it finishes or extends the task.
+// If the call that took the task had to wait, the client does not know exactly when the timeout began. It
+// assumes that the answer took at most a tenth of the timeout to arrive. After Extend, no such estimate is
+// needed. If the task is removed or its queue is cleared, no other worker gets the task. This worker learns
+// of the removal when it finishes or extends the task.
 type Task[V any] struct {
 	Lease
 
@@ -876,7 +881,7 @@ type TaskInfo[V any] struct {
 	Reason string
 
 	// The error with which a dead letter's last attempt failed, up to 500 bytes. It is empty if that attempt
-	// ended without an error, if this object is a transaction's result, or below feature level 13.
+	// ended without an error. It is also empty in a transaction's result, and below feature level 13.
 	Error string
 }
 
@@ -913,7 +918,7 @@ type WorkStats struct {
 
 	Dead int64
 
-	// Workers that wait for a task.
+	// The number of workers that are waiting for a task.
 	Waiting int64
 
 	// The number of tasks submitted since the queue was created.
@@ -1280,7 +1285,7 @@ func getMultimapEvent[K comparable, V any](m field, it *MultimapEvent[K, V]) {
 	}
 }
 
-// Membership is the membership of this client, until it leaves or loses its lease.
+// Membership: this client's membership in a group. It lasts until the client leaves or loses its lease.
 type Membership[K comparable, V any] struct {
 	Lease
 
@@ -1314,7 +1319,7 @@ func getMembership[K comparable, V any](m field, to **Membership[K, V]) {
 
 // Message is a message that a member received. Pass it to Acknowledge.
 type Message[V any] struct {
-	// Identifies the message. It is the same when another member gets the message later.
+	// The message's id. It stays the same if the message is later delivered to another member.
 	Number int64
 
 	// The value that was sent.
@@ -1372,7 +1377,7 @@ type Reply[K comparable, V any] struct {
 	// The id of the member that acknowledged it.
 	ID K
 
-	// The member's reply, null unless it gave one.
+	// The member's reply, or nothing if the member gave no reply.
 	Value V
 }
 
@@ -1445,13 +1450,13 @@ func getGroupEvent[K comparable, V any](m field, it *GroupEvent[K, V]) {
 	}
 }
 
-// KeyValuePage is a part of a range, in order, as it was at one position.
+// KeyValuePage is one page of a range's entries, in order, as they were at one position.
 type KeyValuePage[K comparable, V any] struct {
 	// Keys with their values, or elements. There may be none.
 	Items []Pair[K, V]
 
-	// Where the page was read: it shows all changes up to there, and no later one. Pass it to Watch to follow
-	// what changes from there on.
+	// The position at which the page was read. The page includes all changes up to this position, and none after
+	// it. Pass the position to Watch to follow later changes.
 	Position *Position
 }
 
@@ -1524,13 +1529,13 @@ func getSortedMapEvent[K comparable, V any](m field, it *SortedMapEvent[K, V]) {
 	}
 }
 
-// KeyPage is a part of a range, in order, as it was at one position.
+// KeyPage is one page of a range's entries, in order, as they were at one position.
 type KeyPage[K comparable] struct {
 	// Keys with their values, or elements. There may be none.
 	Items []K
 
-	// Where the page was read: it shows all changes up to there, and no later one. Pass it to Watch to follow
-	// what changes from there on.
+	// The position at which the page was read. The page includes all changes up to this position, and none after
+	// it. Pass the position to Watch to follow later changes.
 	Position *Position
 }
 
@@ -1585,7 +1590,8 @@ func getSortedSetEvent[K comparable](m field, it *SortedSetEvent[K]) {
 	}
 }
 
-// Round: this client's part in a round, from Enter until it leaves or loses its lease.
+// Round: this client's membership in one round of a barrier. It lasts from Enter until the client leaves the
+// round or loses its lease.
 type Round struct {
 	Lease
 
@@ -1733,7 +1739,7 @@ func getLogEvent[V any](m field, it *LogEvent[V]) {
 	}
 }
 
-// FailedCall is a timer or a call of session_ended that has failed, and changed nothing.
+// FailedCall is a timer or a session_ended call that has failed. The failed call changed nothing.
 type FailedCall[V any] struct {
 	// The call's id within its state machine. Pass it to Retry or Drop.
 	ID int64
@@ -1902,7 +1908,7 @@ type KVEntry[V any] struct {
 	// How often the value was set since the entry was created, counting from 1: etcd's Version.
 	Changes int64
 
-	// The number of the lease with which the entry ends, or nothing.
+	// The number of the lease that the entry is attached to, or nothing.
 	Lease *int64
 }
 
@@ -1931,11 +1937,11 @@ func getKvEntry[V any](m field, it *KVEntry[V]) {
 type Check[K comparable, V any] struct {
 	Key K
 
-	// Whether there has to be an entry.
+	// Whether the entry must exist (true) or must not exist (false).
 	Exists *bool
 
-	// The value to compare the entry's value with, by one of the relations = and !=. The order of dicts' keys
-	// does not matter.
+	// The value to compare with the entry's value. Only the relations = and != are allowed. The order of the keys
+	// in a dict does not matter.
 	Value *V
 
 	// The revision of the entry's last change, as Entry and Put return it.
@@ -2022,8 +2028,9 @@ func putRemove[K comparable](w *writer, n int, it Remove[K]) {
 	w.enclose(n, start)
 }
 
-// Get is a step that reads the entry of WithKey, with a KVEntry or nothing as its result; or the first
-// WithLimit entries of a range or a prefix, with a KVPage. It sees what earlier steps did.
+// Get is a step that reads one entry, or a range of entries. With WithKey, the result is a KVEntry or
+// nothing. With a range or a prefix, the result is a KVPage with the first WithLimit entries. The step sees
+// the changes of earlier steps.
 type Get[K comparable] struct {
 	Key *K
 
@@ -2098,8 +2105,8 @@ type KVPage[K comparable, V any] struct {
 	// Keys with their entries, in order.
 	Items []Pair[K, KVEntry[V]]
 
-	// Whether the range has more entries than this page. That happens if the limit was reached, or if a
-	// compaction came before the client had read the part beyond the first 256 KiB.
+	// Whether the range has more entries than this page. That happens if the limit was reached. It also happens
+	// if the result exceeded 256 KiB, and a compaction kept the client from reading the rest.
 	More bool
 }
 
@@ -2125,13 +2132,13 @@ func getKeyKvEntryPair[K comparable, V any](m field, it *Pair[K, KVEntry[V]]) {
 	}
 }
 
-// KeyKVEntryPage is a part of a range, in order, as it was at one position.
+// KeyKVEntryPage is one page of a range's entries, in order, as they were at one position.
 type KeyKVEntryPage[K comparable, V any] struct {
 	// Keys with their values, or elements. There may be none.
 	Items []Pair[K, KVEntry[V]]
 
-	// Where the page was read: it shows all changes up to there, and no later one. Pass it to Watch to follow
-	// what changes from there on.
+	// The position at which the page was read. The page includes all changes up to this position, and none after
+	// it. Pass the position to Watch to follow later changes.
 	Position *Position
 }
 
@@ -2192,7 +2199,7 @@ func getKvHistory(m field, it *KVHistory) {
 	}
 }
 
-// KeyRange:
+// KeyRange is a range of keys that were removed at once.
 type KeyRange[K comparable] struct {
 	// The first key of the range, or nothing if the range has no lower bound.
 	Start *K
@@ -2317,9 +2324,10 @@ func getEtcdEntry(m field, it *EtcdEntry) {
 	}
 }
 
-// EtcdCheck is a condition of a transaction. It compares the entry's field Target (EtcdTarget) by Relation
-// (EtcdRelation) with Number or, for VALUE, with WithValue. A missing entry has 0 in all its numbers, and
-// fails every check of its value. With RangeEnd, the check must hold for all entries of the range.
+// EtcdCheck is a condition of a transaction. It compares one field of an entry with Number, or with WithValue
+// if the field is VALUE. Target (EtcdTarget) selects the field, and Relation (EtcdRelation) the comparison. A
+// missing entry has 0 in all its numbers, and fails every check of its value. With RangeEnd, the check must
+// hold for all entries of the range.
 type EtcdCheck struct {
 	Key []byte
 
@@ -2472,7 +2480,7 @@ type EtcdResult struct {
 	// The key space's revision after the transaction.
 	Revision int64
 
-	// Whether all checks held.
+	// Whether all checks of the transaction succeeded.
 	Held bool
 
 	// The result of each step that ran. For a put, it is the previous EtcdEntry or nothing. For the other steps,
@@ -2570,7 +2578,7 @@ func getEtcdPage(m field, it *EtcdPage) {
 
 // EtcdOutcome is the result of a transaction.
 type EtcdOutcome struct {
-	// Whether all checks held.
+	// Whether all checks of the transaction succeeded.
 	Held bool
 
 	// The result of each step that ran. For a put, it is the previous EtcdEntry or nothing. For the other steps,

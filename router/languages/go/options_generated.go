@@ -288,8 +288,8 @@ func WithWaitingOnly() Option {
 // position.
 const ErrBadPosition Kind = "BadPosition"
 
-// ErrBrokenBarrier: a party that waited at the barrier was lost, or a client called Abort or Reset. Reset the
-// barrier if it is still broken, and wait again.
+// ErrBrokenBarrier: the barrier is broken: a party lost its session while it waited, or a client called Abort
+// or Reset. Reset the barrier if it is still broken, and wait again.
 const ErrBrokenBarrier Kind = "BrokenBarrier"
 
 // ErrCancelled: the caller gave up. The error says whether the call may have taken effect.
@@ -303,8 +303,9 @@ const ErrClientClosed Kind = "ClientClosed"
 // kind of [ErrUnavailable].
 const ErrClusterMismatch Kind = "ClusterMismatch"
 
-// ErrCommandRefused: the command does not fit the state, for the reason in the message: a lease has ended, or
-// your own state machine refused it. The call took no effect. State machines raise it to refuse a command.
+// ErrCommandRefused: the command is not allowed in the current state. For example, a lease has ended, or your
+// own state machine refused the command. The message gives the reason. The call took no effect. State
+// machines raise it to refuse a command.
 const ErrCommandRefused Kind = "CommandRefused"
 
 // ErrCompacted: the history no longer reaches back to the position, or to the revision of a key space. Begin
@@ -315,8 +316,9 @@ const ErrCompacted Kind = "Compacted"
 // permits. The call took no effect. Open it with the settings that it was created with.
 const ErrConfigMismatch Kind = "ConfigMismatch"
 
-// ErrDeleted: the primitive was deleted during a watch or an iteration. Neither continues in a later
-// primitive of that name. A new watch waits until the primitive is created again.
+// ErrDeleted: the primitive was deleted during a watch or an iteration. The watch or iteration does not
+// continue if a primitive of that name is created again. A new watch waits until the primitive is created
+// again.
 const ErrDeleted Kind = "Deleted"
 
 // ErrDeposed: another client ended this candidacy or term with Anoint, Demote or Evict, or deleted the
@@ -324,9 +326,9 @@ const ErrDeleted Kind = "Deleted"
 const ErrDeposed Kind = "Deposed"
 
 // ErrDiskFull: the disk of the node that leads the group has no space for new data. The call took no effect:
-// retry when there is space. Reads still succeed, and so do calls that remove something or that programs need
-// to make progress, such as those that take a task, save a consumer's position or acquire a lock. It is a
-// kind of [ErrOverloaded].
+// retry when there is space. Reads and removals still succeed. So do the calls that programs need to make
+// progress, such as taking a task, saving a consumer's position or acquiring a lock. It is a kind of
+// [ErrOverloaded].
 const ErrDiskFull Kind = "DiskFull"
 
 // ErrEntriesMissed: entries were removed before they were read, by a trim or by the log's limits. Read again
@@ -346,7 +348,8 @@ const ErrInvalidArgument Kind = "InvalidArgument"
 // ErrMembershipEnded: this membership has ended: its client left, or the group was deleted. Join again.
 const ErrMembershipEnded Kind = "MembershipEnded"
 
-// ErrNoParent: a node of a tree cannot be created, because its parent does not exist or ends with a session.
+// ErrNoParent: a node of a tree cannot be created, because its parent does not exist or is bound to a
+// session.
 const ErrNoParent Kind = "NoParent"
 
 // ErrNotApplied: no step of the transaction took effect, since one failed or its condition did not hold.
@@ -367,9 +370,9 @@ const ErrOverflowRefused Kind = "OverflowRefused"
 const ErrOverloaded Kind = "Overloaded"
 
 // ErrPermissionDenied: the client has no valid token or certificate, or its user lacks the right to make this
-// call. Correct the credentials, or have an administrator grant the right. The call took no effect, unless
-// the error is also an [ErrOutcomeUnknown] and its Retry is AMBIGUOUS: the right ended while the call was in
-// progress.
+// call. Correct the credentials, or have an administrator grant the right. Normally the call took no effect.
+// But if the right ended while the call was in progress, the error is also an [ErrOutcomeUnknown], and its
+// Retry is AMBIGUOUS.
 const ErrPermissionDenied Kind = "PermissionDenied"
 
 // ErrProtocolError: the node broke the protocol, speaks another version of it, or rejected a malformed

@@ -34,7 +34,7 @@ from quorate.primitives.errors import Code, SessionLost
 from quorate.primitives.handles.handle import LeaseState
 from quorate.primitives.wire.ids import GroupId
 from quorate.primitives.wire.records import Answer
-from quorate.router.session.calls import Call, IdleRow, SessionContext, session_lost_error
+from quorate.router.session.calls import Call, IdleDedupTable, SessionContext, session_lost_error
 from quorate.router.session.delivery.pipelines import Pipeline
 from quorate.router.session.delivery.registrations import (
     Event,
@@ -117,7 +117,7 @@ class ProbingRegistration(Registration):
             # Reinsert the number at the end, because the first entry is evicted first.
             slot_numbers.pop(self.number, None)
             slot_numbers[self.number] = (
-                IdleRow(context.epoch(pipeline.slot), pipeline.revision) if is_idle else None
+                IdleDedupTable(context.epoch(pipeline.slot), pipeline.revision) if is_idle else None
             )
             if len(slot_numbers) > USED_NUMBERS_MAX:
                 del slot_numbers[next(iter(slot_numbers))]

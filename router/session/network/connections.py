@@ -88,7 +88,7 @@ class Outgoing:
         busy_slots, link = self._busy_slots, self._link
         if busy_slots is None:
             busy_slots = self._busy_slots = {
-                one.slot for one in link.requests.values() if link.counts_command(one)
+                sent_call.slot for sent_call in link.requests.values() if link.counts_command(sent_call)
             }
             self._highest_busy_slot = max(busy_slots, default=-1)
         if link.inflight_bytes >= _WINDOWS_MAX * self._connections.settings.link_bytes_max:

@@ -52,7 +52,7 @@ CLOSES_PER_TICK_MIN: Final = 20
 CLOSING_TICKS: Final = 20
 """The number of ticks over which the node spreads closing the connections that have lost rights. This keeps
 their clients from all reconnecting at once."""
-READ_ONLY: Final[dict[str, int]] = {
+READ_ONLY_OPERATIONS: Final[dict[str, int]] = {
     # None of these operations reveals a session's id, since a client that knows the id can release the
     # session's locks.
     **dict.fromkeys(
@@ -347,7 +347,9 @@ class AccessControl:
 
     def check_admin_request(self, guard: Guard, operation: str) -> str | None:
         """Returns why the connection may not make an admin or status request, or None if it may."""
-        needed_right = Right.READ if operation == "status" else READ_ONLY.get(operation, Right.ADMIN)
+        needed_right = (
+            Right.READ if operation == "status" else READ_ONLY_OPERATIONS.get(operation, Right.ADMIN)
+        )
         if guard.is_unrestricted or cluster_wide_right(guard.grants) >= needed_right:
             return None
         return (

@@ -129,16 +129,16 @@ class HoldChecks:
         groups: Mapping[GroupId, GroupDriver],
         subjects: Subjects,
         ask: Ask,
-        denied: Callable[[Guard, Subject], object],
+        on_denied: Callable[[Guard, Subject], object],
     ) -> None:
         """``subjects`` resolves primitives' ids to names, and ``ask`` sends an admin request to a group's
-        leader. ``denied`` is called whenever a check ends a session. It gets the connection's :class:`Guard`,
-        and the primitive that the user may not write."""
+        leader. ``on_denied`` is called whenever a check ends a session. It gets the connection's
+        :class:`Guard`, and the primitive that the user may not write."""
         self._cluster: Final = cluster
         self._groups: Final = groups
         self._subjects: Final = subjects
         self._ask: Final = ask
-        self._on_denied: Final = denied
+        self._on_denied: Final = on_denied
         self._pending: Final[dict[str, dict[tuple[int, bytes], _Check]]] = {}
         """The checks that are queued, running or failed: by user, and then by group and session id."""
         self._queue: Final = CheckQueue()
@@ -264,7 +264,7 @@ class HoldChecks:
 
     def _start(self, check: _Check) -> None:
         attempt = _Attempt(check, self._map_version(), grants_of(self._access(), check.guard.caller))
-        self._ask("session-holds", [check.group, check.session_id], partial(self._on_first_list, attempt))
+        self._ask("session-holds", [check.group, check.session_id], partial(self._on_unpaged_reply, attempt))
 
     def _finish(self, check: _Check, *, has_failed: bool) -> None:
         """Ends the running attempt of a check. A failed check is usually kept for a retry. Any other check is
@@ -280,7 +280,7 @@ class HoldChecks:
         if not self._pending[user]:
             del self._pending[user]
 
-    def _on_first_list(self, attempt: _Attempt, code: int, value: bytes) -> None:
+    def _on_unpaged_reply(self, attempt: _Attempt, code: int, value: bytes) -> None:
         """Handles the leader's first reply, which lists the primitives that a session holds or waits for. The
         request had no cursor, because older leaders do not support paging. If the list is so long that it may
         be incomplete, the check then requests it again in pages."""

@@ -23,8 +23,8 @@ log whole rows, without a condition in its records. The records are either appli
 checked, or never commit.
 
 A request fails after ``WAIT_MS`` without a reply. The client may then retry the request only if it is
-read-only. So add each new read-only operation to ``READ_ONLY`` in ``access/control.py``. Otherwise its
-timeout counts as an unknown outcome, and the audit log records every call.
+read-only. So add each new read-only operation to ``READ_ONLY_OPERATIONS`` in ``access/control.py``. Otherwise
+its timeout counts as an unknown outcome, and the audit log records every call.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.primitives.wire.records import encode_answer
 from quorate.router.wire.frames import FrameKind, malformed_error
 from quorate.shards.engine.access.audit import UNKNOWN_CALLER, Caller
-from quorate.shards.engine.access.control import READ_ONLY
+from quorate.shards.engine.access.control import READ_ONLY_OPERATIONS
 from quorate.shards.engine.access.guard import Guard
 from quorate.shards.engine.access.holds import CHECK_OPERATIONS
 from quorate.shards.engine.admin.backup_admin import CURSORS, continues_transfer
@@ -221,7 +221,7 @@ class Administration:
                 self._on_read_index(request.origin, request.asked, answer[0])
 
     def _is_change(self, operation: str) -> bool:
-        return operation in self._cluster_admin.operations and operation not in READ_ONLY
+        return operation in self._cluster_admin.operations and operation not in READ_ONLY_OPERATIONS
 
     def _run_changes(self) -> None:
         """Runs queued cluster changes, each after all earlier changes are applied. Refuses them if this node

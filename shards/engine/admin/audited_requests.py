@@ -6,7 +6,7 @@ from typing import Any, Final, NamedTuple
 
 from quorate.primitives.wire.ids import NodeId
 from quorate.shards.engine.access.audit import Audit, Outcome, format_target, outcome_of
-from quorate.shards.engine.access.control import READ_ONLY
+from quorate.shards.engine.access.control import READ_ONLY_OPERATIONS
 from quorate.shards.engine.access.guard import Guard
 from quorate.shards.replica.system.known_cluster import KnownCluster
 
@@ -58,7 +58,7 @@ class AuditedRequests:
         may_begin_backup = operation == "backup" and (
             started_group is not None or connection not in self._backup_groups
         )
-        if operation in READ_ONLY and not (is_refused or may_begin_backup):
+        if operation in READ_ONLY_OPERATIONS and not (is_refused or may_begin_backup):
             return
         self._write_outcome(connection, request, Outcome.UNKNOWN, "its number was used again")
         target = format_target(operation, arguments, self._node_name)

@@ -15,7 +15,7 @@ from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.primitives.wire.limits import ENVELOPE_BYTES_MAX
 from quorate.primitives.wire.records import decode_answer
 from quorate.router.wire.frames import FrameKind, encode_control
-from quorate.shards.engine.access.control import READ_ONLY
+from quorate.shards.engine.access.control import READ_ONLY_OPERATIONS
 from quorate.shards.engine.access.holds import CHECK_OPERATIONS
 from quorate.shards.engine.admin.outcome import Refusal
 from quorate.shards.replica.interfaces.effects import Priority
@@ -175,7 +175,9 @@ class PendingRequests:
         """Forwards an admin request to the first of ``nodes``. If that node replies that it does not lead the
         group, the next node is tried. Raises :class:`Refusal` if the request is too large, or if too many
         requests are pending."""
-        number = self.wait(now_ms, origin, operation=operation, changes=int(operation not in READ_ONLY))
+        number = self.wait(
+            now_ms, origin, operation=operation, changes=int(operation not in READ_ONLY_OPERATIONS)
+        )
         try:
             payload = pack([number, operation, *arguments])
         except TooLarge as error:

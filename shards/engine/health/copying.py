@@ -64,9 +64,12 @@ def find_disk_space_problems(nodes: Sequence[NodeRow], cluster: Cluster | None) 
         if node["lacking_bytes"]:
             host = host_of_node(node["name"])
             needed_bytes[host] = max(needed_bytes.get(host, 0), node["lacking_bytes"])
-    for lack in [] if cluster is None else cluster.get("lacks", []):
-        host, bytes_by_host = host_of_node(lack["name"]), needed_bytes if lack["needed"] else wanted_bytes
-        bytes_by_host[host] = max(bytes_by_host.get(host, 0), lack["bytes"])
+    for shortage in [] if cluster is None else cluster.get("lacks", []):
+        host, bytes_by_host = (
+            host_of_node(shortage["name"]),
+            needed_bytes if shortage["needed"] else wanted_bytes,
+        )
+        bytes_by_host[host] = max(bytes_by_host.get(host, 0), shortage["bytes"])
     findings = [
         Reason(
             "warning",

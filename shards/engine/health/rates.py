@@ -89,14 +89,14 @@ def build_frame(
                 "cpu_percent": usage["cpu_percent"] if usage else None,
             }
         )
-    page: Frame = {
+    frame: Frame = {
         "cluster": next((status["cluster"] for status in statuses.values()), None),
         "interval": round(elapsed_s, 3),
         "entries_s": _sum_known(group["entries_s"] for group in groups),
         "nodes": rows,
         "groups": groups,
     }
-    return page if database is None else {**page, "database": database}
+    return frame if database is None else {**frame, "database": database}
 
 
 def database_of(statuses: Statuses) -> Database | None:

@@ -47,7 +47,7 @@ def lacks_quorum(state: ClusterState, group: GroupId, node: NodeId, peers: Conta
     )
 
 
-def find_groups_to_replace(state: ClusterState, node: NodeId) -> list[GroupId]:
+def find_groups_awaiting_replica(state: ClusterState, node: NodeId) -> list[GroupId]:
     """Returns the groups that still have a replica on a lost node which the host of ``node`` is replacing.
     These groups could lose their quorum if another node stopped. The list is empty if the host replaces no
     node."""

@@ -37,15 +37,15 @@ from quorate.shards.replica.system.state import NodeState, ReplicaRole, Setting
 _BACKOFF_MS: Final = 10_000
 _BACKOFF_DOUBLINGS_MAX: Final = 5
 """The backoff between a group's leadership transfers doubles with each transfer, up to this many times."""
-_UNSTABLE_MS: Final = 600_000
+_BACKOFF_RESET_MS: Final = 600_000
 _CUT_REPORT_VALID_MS: Final = 15_000
 """How long a peer's report of a cut link stays valid. The peer repeats the report within this time, unless it
 has over a hundred peers."""
-_KEPT_INTERVALS: Final = 2
+_NEW_LEADER_GRACE_PASSES: Final = 2
 GROUPS_DIVISOR: Final = 64
 """Limits the rate of leadership transfers. In one interval, a node hands over at most its number of groups
 divided by this value. The limit is never below one group."""
-_ALL_GROUPS_PASSES: Final = 10
+_FULL_SCAN_EVERY_PASSES: Final = 10
 LEAVING_TRANSFERS: Final = 16
 """The lowest per-interval limit on leadership transfers for a node that must give up all its leaderships. A
 node with very many groups gets a higher limit."""
@@ -59,13 +59,13 @@ class LeaderBalancer:
         self._node: Final = context.node
         self._cluster: Final = context.cluster
         self._groups: Final = context.groups
-        self._working: Final = context.working_peers
+        self._working_peers: Final = context.working_peers
         self._sends_snapshot_to: Final = sends_snapshot_to
         self._settings: Final = context.settings
         self._disk: Final = context.disk
         self._sequencers: Final = Sequencers(context)
         self._is_stopping = False
-        self._now_ms = self._next_ms = 0
+        self._now_ms = self._next_balance_ms = 0
         self._pass_number = 0
         self._misplaced_leaderships: dict[GroupId, tuple[int, int]] = {}
         """The groups that this node leads although another node is probably their preferred leader. The value
@@ -128,14 +128,14 @@ class LeaderBalancer:
         self._now_ms = now_ms
         if self._is_stopping:
             self._transfer_all()
-        elif now_ms >= self._next_ms:
-            self._next_ms = now_ms + self._settings.balance_interval_ms
+        elif now_ms >= self._next_balance_ms:
+            self._next_balance_ms = now_ms + self._settings.balance_interval_ms
             self._track_peer_uptimes(now_ms)
             self._avoid_sequencers()
-            if self._is_removed:
-                self._transfer_some(self._working)
+            if self._is_being_removed:
+                self._transfer_some(self._working_peers)
             elif self._disk.shortage:
-                self._transfer_for_space(now_ms)
+                self._transfer_on_full_disk(now_ms)
             elif self.better_connected:
                 self._transfer_some(self.better_connected)
             elif self._node in self._drained:
@@ -158,7 +158,9 @@ class LeaderBalancer:
         example because it is drained or its disk is full."""
         cluster = self._cluster.state
         if cluster is not None and self._has_sequencers:
-            unfit_nodes = [node for node in cluster.members if not self._would_keep(self._now_ms, node)]
+            unfit_nodes = [
+                node for node in cluster.members if not self._would_keep_leadership(self._now_ms, node)
+            ]
             if self._is_stopping or self._disk.shortage or self.better_connected:
                 unfit_nodes.append(self._node)
             self._sequencers.avoid(frozenset(unfit_nodes))
@@ -170,7 +172,7 @@ class LeaderBalancer:
         return cluster is not None and bool(cluster.settings.get(Setting.PAUSED))
 
     @property
-    def _is_removed(self) -> bool:
+    def _is_being_removed(self) -> bool:
         """Whether the cluster wants this node to leave."""
         return not self._may_lead(self._node)
 
@@ -197,7 +199,7 @@ class LeaderBalancer:
         shard_map = self._cluster.shard_map
         up_since: dict[NodeId, tuple[bytes, int]] = {}
         for node in () if shard_map is None else shard_map.nodes:
-            boot_id = self._working.get(node)
+            boot_id = self._working_peers.get(node)
             if boot_id is not None:
                 previous = self._up_since.get(node)
                 up_since[node] = (
@@ -208,7 +210,7 @@ class LeaderBalancer:
     def _find_misplaced_leaderships(self) -> None:
         """Finds the groups that this node leads although their preferred leader is another node. It checks
         quiesced groups only now and then, since leaders change only in groups that are awake."""
-        groups = self._groups.awake if self._pass_number % _ALL_GROUPS_PASSES else self._groups.all
+        groups = self._groups.awake if self._pass_number % _FULL_SCAN_EVERY_PASSES else self._groups.all
         self._pass_number += 1
         for group, driver in groups.items():
             if driver.leads and self._find_preferred_leader(group) not in (None, self._node):
@@ -228,7 +230,7 @@ class LeaderBalancer:
             if driver is None or preferred is None or preferred == self._node:
                 del self._misplaced_leaderships[group]
                 continue
-            is_new = self._pass_number < self._misplaced_leaderships[group][1] + _KEPT_INTERVALS
+            is_new = self._pass_number < self._misplaced_leaderships[group][1] + _NEW_LEADER_GRACE_PASSES
             if is_new or now_ms < self._backoff_until_ms(group) or preferred in self._disk.peer_shortages:
                 continue
             uptime = None if now_ms < self._cut_until_ms.get(preferred, 0) else self._up_since.get(preferred)
@@ -272,21 +274,23 @@ class LeaderBalancer:
             term, attempts, due_ms = self._drain_attempts.get(group, (0, 0, 0))
             if term != driver.replica.term:
                 term, attempts, due_ms = int(driver.replica.term), 0, 0
-            nodes = [node for node in self._list_successors(driver) if self._would_keep(now_ms, node)]
+            nodes = [
+                node for node in self._list_successors(driver) if self._would_keep_leadership(now_ms, node)
+            ]
             first_index = attempts % max(1, len(nodes))
             if now_ms >= due_ms and self._transfer(driver, nodes[first_index:] + nodes[:first_index]):
                 pause_ms = self._settings.balance_interval_ms << min(attempts, _BACKOFF_DOUBLINGS_MAX)
                 self._drain_attempts[group] = (term, attempts + 1, now_ms + pause_ms)
                 transfers_left -= 1
 
-    def _would_keep(self, now_ms: int, node: NodeId) -> bool:
+    def _would_keep_leadership(self, now_ms: int, node: NodeId) -> bool:
         """Whether the peer ``node`` would keep a leadership that it is given, rather than pass it on. A peer
         passes leaderships on if it lacks disk space, has a broken network link, is leaving the cluster, or is
         drained (marked not to lead)."""
         is_unfit = node in self._disk.peer_shortages or now_ms < self._cut_until_ms.get(node, 0)
         return not is_unfit and not self._rank_as_target(node)
 
-    def _transfer_for_space(self, now_ms: int) -> None:
+    def _transfer_on_full_disk(self, now_ms: int) -> None:
         """Hands over this node's leaderships because its disk is full. A peer whose disk is also full does
         not take over. A group that no peer takes stays here, and is offered again after a backoff."""
         transfers_left = max(LEAVING_TRANSFERS, len(self._groups.all) // GROUPS_DIVISOR)
@@ -297,7 +301,7 @@ class LeaderBalancer:
 
     def _count_transfer(self, now_ms: int, group: GroupId) -> None:
         last_ms, count = self._transfers.get(group, (now_ms, 0))
-        self._transfers[group] = (now_ms, count + 1 if now_ms - last_ms < _UNSTABLE_MS else 1)
+        self._transfers[group] = (now_ms, count + 1 if now_ms - last_ms < _BACKOFF_RESET_MS else 1)
 
     def _transfer(self, driver: GroupDriver, nodes: list[NodeId]) -> bool:
         """Starts transferring the group's leadership to the first of ``nodes`` whose replica is nearly up to
@@ -314,7 +318,7 @@ class LeaderBalancer:
         the transfer, and the group's writes would wait until it times out."""
         voters = driver.replica.membership.incoming
         nodes = [node for member, node in driver.leadership.nodes.items() if member in voters]
-        peers = [node for node in nodes if node != self._node and node in self._working]
+        peers = [node for node in nodes if node != self._node and node in self._working_peers]
         return sorted(
             [node for node in peers if node not in self._disk.peer_shortages], key=self._rank_as_target
         )

@@ -164,7 +164,7 @@ class MoveSender:
             number: request for number, request in self._in_flight.items() if request[0] != move
         }
 
-    def spend(self, now_ms: int, size: int) -> None:
+    def charge_rate_limit(self, now_ms: int, size: int) -> None:
         """Counts ``size`` bytes of copied rows toward the rate limit for slot moves, which delays the next
         chunk of rows."""
         rate = self._settings.move_bytes_a_second
@@ -204,13 +204,13 @@ class OutgoingMove:
         self._space_reservation: OutgoingCopy | None = None
         self._export: SlotExport | None = None
         self._attempts = 0
-        self._unanswered = 0
+        self._unanswered_count = 0
         """The number of unanswered requests."""
         self._retry_at_ms = 0
         """The move takes no step before this time, for example to back off after a failed request."""
         self._failures = 0
         """How many requests have failed in a row."""
-        self._unacknowledged: dict[int, bytes] = {}
+        self._unacknowledged_chunks: dict[int, bytes] = {}
         """The chunks that the target has not acknowledged, by number."""
         self._must_resend = False
         """Whether a chunk was lost, so that all unacknowledged chunks must be sent again."""
@@ -250,7 +250,7 @@ class OutgoingMove:
     def due_ms(self) -> int:
         """The time at which :meth:`advance` should next continue this slot move. It is ``NEVER_MS`` while the
         move waits for an answer."""
-        if self._unanswered:
+        if self._unanswered_count:
             return NEVER_MS
         return self._retry_at_ms or self._sender.next_chunk_ms
 
@@ -282,7 +282,7 @@ class OutgoingMove:
     def _enter_phase(self, phase: int) -> None:
         self._sender.forget(self.id)
         self.phase = phase
-        self._unanswered = self._retry_at_ms = self._failures = 0
+        self._unanswered_count = self._retry_at_ms = self._failures = 0
 
     def on_state_changed(self, now_ms: int, state: ClusterState) -> None:
         """Starts the cleanup if group 0's new ``state`` shows that this slot move has ended. If the slots
@@ -327,7 +327,7 @@ class OutgoingMove:
             self._copy(now_ms)
         elif self.phase == Phase.FINISH:
             self._finish(now_ms)
-        elif not self._unanswered:
+        elif not self._unanswered_count:
             self._send_phase_request()
 
     def _send_phase_request(self) -> None:
@@ -348,7 +348,7 @@ class OutgoingMove:
         self._send(0, group, encode_move(Move(step, self.id, self.attempt, number, body)))
 
     def _send(self, chunk: int, group: GroupId, record: bytes) -> None:
-        self._unanswered += 1
+        self._unanswered_count += 1
         self._sender.send(self.id, chunk, group, record)
 
     def _schedule_round(self) -> None:
@@ -360,7 +360,7 @@ class OutgoingMove:
         The attempt's number is higher than any that an earlier leader has used."""
         self._attempts += 1
         self.attempt = self.term << _TERM_SHIFT | self._attempts
-        self._unacknowledged.clear()
+        self._unacknowledged_chunks.clear()
         self._must_resend = self._is_activating = self._is_copied_once = False
         self._freeze_rows, self._flush_index = FREEZE_ROWS, None
         self._lap_rows = self._lap_end = 0
@@ -370,7 +370,7 @@ class OutgoingMove:
     def _copy(self, now_ms: int) -> None:
         """Copies the slots' rows to the target group while clients still use the slots. When few rows are
         left, it freezes the slots, so that requests for them wait."""
-        if not self._has_room(now_ms):
+        if not self._check_target_space(now_ms):
             return
         export = self._export or self._begin_attempt()
         applying = self._driver.applying
@@ -382,7 +382,7 @@ class OutgoingMove:
                 self._freeze(now_ms)
                 return
             self._freeze_rows *= 2  # Otherwise steady writes could put off the freeze for ever.
-        if self._is_lap_sent(export) and not self._unacknowledged:
+        if self._is_lap_sent(export) and not self._unacknowledged_chunks:
             # Freeze even with many rows left if a full-speed catch-up pass shrank the backlog by less than a
             # quarter. Only the freeze stops the clients' writes.
             is_last = export.rows_left <= FREEZE_ROWS or export.rows_left * 4 > self._lap_rows * 3
@@ -394,16 +394,16 @@ class OutgoingMove:
         if export.is_scanned and not self._lap_rows:
             self._begin_lap(export)
         self._is_copied_once = self._is_copied_once or not export.rows_left
-        if self._is_copied_once and not self._unacknowledged and not self._may_freeze(now_ms):
+        if self._is_copied_once and not self._unacknowledged_chunks and not self._may_freeze(now_ms):
             self._flush_index, self._freeze_rows = None, FREEZE_ROWS
             self._retry_at_ms = now_ms + RETRY_MS
-        elif self._is_copied_once and not self._unacknowledged:
+        elif self._is_copied_once and not self._unacknowledged_chunks:
             if self._flush_index is None:
                 self._flush_index = applying.applied
                 applying.flush_soon()
             self._schedule_round()
 
-    def _has_room(self, now_ms: int) -> bool:
+    def _check_target_space(self, now_ms: int) -> bool:
         """Returns whether the target's nodes have disk space for the rows. If a node runs out of space during
         the copy, this abandons the attempt."""
         if self._space_reservation is None:
@@ -448,9 +448,9 @@ class OutgoingMove:
         if self._must_resend:
             # The target accepts chunks only in order, so resend all unacknowledged chunks once no request is
             # in flight.
-            if not self._unanswered:
+            if not self._unanswered_count:
                 self._must_resend = False
-                for number, record in self._unacknowledged.items():
+                for number, record in self._unacknowledged_chunks.items():
                     self._send(number, self.target, record)
             return
         is_frozen = self.phase == Phase.FINISH
@@ -458,10 +458,13 @@ class OutgoingMove:
         # lengthens the freeze.
         is_paced = not is_frozen and not self._lap_rows and export.rows_left <= export.sent + FREEZE_ROWS
         chunks_max = FROZEN_CHUNKS_MAX if is_frozen else CHUNKS_MAX if is_paced else FAST_CHUNKS_MAX
-        while len(self._unacknowledged) < chunks_max and not self._is_lap_sent(export):
+        while len(self._unacknowledged_chunks) < chunks_max and not self._is_lap_sent(export):
             if is_paced and now_ms < self._sender.next_chunk_ms:
                 return
-            if sum([len(chunk) for chunk in self._unacknowledged.values()]) >= UNACKNOWLEDGED_BYTES_MAX:
+            if (
+                sum([len(chunk) for chunk in self._unacknowledged_chunks.values()])
+                >= UNACKNOWLEDGED_BYTES_MAX
+            ):
                 return
             number = export.chunks
             body = export.stage(CHUNK_BYTES, self._work)
@@ -470,11 +473,11 @@ class OutgoingMove:
                     self._schedule_round()
                 return
             record = encode_move(Move(MoveStep.STAGE, self.id, self.attempt, number, body))
-            self._unacknowledged[number] = record
+            self._unacknowledged_chunks[number] = record
             if self._space_reservation is not None:
                 self._space_reservation.copied += len(body)
             if is_paced:
-                self._sender.spend(now_ms, len(record))
+                self._sender.charge_rate_limit(now_ms, len(record))
             self._send(number, self.target, record)
 
     def _freeze(self, now_ms: int) -> None:
@@ -510,7 +513,7 @@ class OutgoingMove:
     def on_answer(self, now_ms: int, chunk: int, answer: bytes) -> None:
         """Handles the answer to a request of this slot move: continues the move, or schedules a retry. If the
         request carried a batch of rows, ``chunk`` is that batch's serial number."""
-        self._unanswered -= 1
+        self._unanswered_count -= 1
         self._schedule_round()
         code, _, result = decode_answer(answer)
         if code not in (Code.OK, Code.CONDITION):  # CONDITION: logged, but the state machine rejected it.
@@ -565,7 +568,7 @@ class OutgoingMove:
                 self._end_export()
                 self._enter_phase(Phase.PUBLISH)
             else:
-                self._unacknowledged.pop(chunk, None)
+                self._unacknowledged_chunks.pop(chunk, None)
             return
         progress = decode_progress(result)
         if progress.state == MoveState.ACTIVATED:
@@ -574,7 +577,7 @@ class OutgoingMove:
         elif (
             progress.state == MoveState.STAGING
             and progress.attempt == self.attempt
-            and progress.chunks in self._unacknowledged
+            and progress.chunks in self._unacknowledged_chunks
         ):
             self._must_resend = True  # The next chunk that the target expects was lost.
             self._is_activating = False

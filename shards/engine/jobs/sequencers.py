@@ -28,33 +28,33 @@ class Sequencers:
     def __init__(self, context: NodeContext) -> None:
         self._node: Final = context.node
         self._groups: Final = context.groups
-        self._working: Final = context.working_peers
+        self._working_peers: Final = context.working_peers
         self._disk: Final = context.disk
-        self._unfit: frozenset[NodeId] = frozenset()
+        self._unfit_nodes: frozenset[NodeId] = frozenset()
 
     def avoid(self, unfit: frozenset[NodeId]) -> None:
         """Prevents the nodes in ``unfit`` from becoming sequencers. Call it regularly, since groups get new
         members."""
-        if unfit or self._unfit:
-            self._unfit = unfit
+        if unfit or self._unfit_nodes:
+            self._unfit_nodes = unfit
             for driver in self._groups.all.values():
                 self.update_replica(driver)
 
     def update_replica(self, driver: GroupDriver) -> None:
         """Tells a replica which members of its group must not become the sequencer, because their nodes are
         unfit to lead."""
-        members = [member for member, node in driver.leadership.nodes.items() if node in self._unfit]
+        members = [member for member, node in driver.leadership.nodes.items() if node in self._unfit_nodes]
         driver.replica.avoid_sequencers(frozenset(members))
 
     def replace(self, count: int, exempt_nodes: Container[NodeId]) -> None:
         """Replaces the sequencer in up to ``count`` groups that this node leads, by beginning a new view. A
         sequencer is replaced if it is on another node, and that node is unfit to lead. Sequencers on the
         nodes in ``exempt_nodes`` keep their role."""
-        if not self._unfit:
+        if not self._unfit_nodes:
             return
         for driver in self._groups.all.values():
             node = driver.leadership.sequencer_node
-            if node is None or node == self._node or node not in self._unfit or node in exempt_nodes:
+            if node is None or node == self._node or node not in self._unfit_nodes or node in exempt_nodes:
                 continue
             if count and self._may_change_view(driver):
                 driver.replica.replace_sequencer()
@@ -78,7 +78,7 @@ class Sequencers:
         if replica.is_handing_over or driver.intake.held.slots or self._disk.shortage == Shortage.SEVERE:
             return False
         can_log = {
-            member: node in self._working
+            member: node in self._working_peers
             and self._disk.peer_shortages.get(node) != Shortage.SEVERE
             and leadership.is_caught_up(node)
             for member, node in leadership.nodes.items()

@@ -166,8 +166,8 @@ class SnapshotReceiver:
         self._epochs: dict[GroupId, int] = {}
         """For each group, the highest generation number under which its replica has stored rows. Each
         incoming snapshot gets the next number."""
-        self._unwritten: dict[GroupId, _Installation] = {}
-        self._unsynced: list[_Installation] = []
+        self._unwritten_installs: dict[GroupId, _Installation] = {}
+        self._unsynced_installs: list[_Installation] = []
         self._pace: Final = Pace(self._settings.snapshot_bytes_a_second)
         self.installed = 0
         """The number of snapshots that this node has installed since it started."""
@@ -211,9 +211,11 @@ class SnapshotReceiver:
         """Forgets the incoming snapshots of a destroyed replica. Their rows are deleted with the replica."""
         self._epochs.pop(group, None)
         self._receiving.pop(group, None)
-        self._unwritten.pop(group, None)
+        self._unwritten_installs.pop(group, None)
         self._abandoned = [entry for entry in self._abandoned if entry.group != group]
-        self._unsynced = [entry for entry in self._unsynced if entry.snapshot.group != group]
+        self._unsynced_installs = [
+            entry for entry in self._unsynced_installs if entry.snapshot.group != group
+        ]
 
     def delete_leftover_rows(self, replicas: list[StoredReplica]) -> None:
         """Deletes the rows of snapshots that were received but not installed before a restart. Call it at
@@ -303,7 +305,7 @@ class SnapshotReceiver:
                 snapshot.delete(batch)
             self._abandoned.clear()
             self._writer.write(batch, [])
-        if self._unwritten and not self._writer.is_stalled:
+        if self._unwritten_installs and not self._writer.is_stalled:
             self.reopen_installed()
 
     def _advance(self, now_ms: int) -> None:
@@ -360,27 +362,29 @@ class SnapshotReceiver:
         round_number = self._writer.next_round
         # The writer requests a sync only for a write that a group waits for.
         self._writer.write(batch, [SyncWait(previous, (), Term(0), Index(0))])
-        self._unwritten[group] = _Installation(round_number, snapshot, stored, previous)
+        self._unwritten_installs[group] = _Installation(round_number, snapshot, stored, previous)
 
     def reopen_installed(self) -> None:
         """Reopens each replica whose snapshot has now been installed in the store. Call it before anything
         else uses these replicas."""
-        for group, installation in list(self._unwritten.items()) if self._unwritten else ():
+        for group, installation in list(self._unwritten_installs.items()) if self._unwritten_installs else ():
             if installation.round_number <= self._writer.written:
-                del self._unwritten[group]
+                del self._unwritten_installs[group]
                 self._reopen(installation.stored, installation.previous)
-                self._unsynced.append(installation)
+                self._unsynced_installs.append(installation)
 
     def on_synced(self) -> None:
         """Tells the sender of each installed snapshot that the snapshot is now durable. Call it after each
         sync of the store."""
-        if not self._unsynced:
+        if not self._unsynced_installs:
             return
-        waiting = [pending for pending in self._unsynced if pending.round_number > self._writer.synced_round]
-        for installation in self._unsynced:
+        waiting = [
+            pending for pending in self._unsynced_installs if pending.round_number > self._writer.synced_round
+        ]
+        for installation in self._unsynced_installs:
             if installation.round_number <= self._writer.synced_round:
                 stored, snapshot = installation.stored, installation.snapshot
                 self._groups[snapshot.group].replica.on_synced(stored.hard_state.term, stored.applied)
                 self.installed += 1
                 self._report_to_sender(snapshot, ReplyStatus.INSTALLED)
-        self._unsynced = waiting
+        self._unsynced_installs = waiting

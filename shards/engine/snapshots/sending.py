@@ -153,7 +153,7 @@ class SnapshotSender:
         store, each with its node."""
         self._sending: dict[_Key, OutgoingSnapshot] = {}
         self._outgoing_copies: Final = outgoing_copies
-        self._copy_of: dict[_Key, OutgoingCopy] = {}
+        self._space_reservations: dict[_Key, OutgoingCopy] = {}
         """For each follower that needs a snapshot: the request to reserve disk space on its node. The request
         is kept across retries."""
         self._pending_room_requests = 0
@@ -182,7 +182,7 @@ class SnapshotSender:
     def is_sending_to(self, node: NodeId) -> bool:
         """Whether a snapshot is being sent to ``node``, or soon will be."""
         return node in self._wanted.values() or any(
-            copy.node == node and not copy.is_refused for copy in self._copy_of.values()
+            copy.node == node and not copy.is_refused for copy in self._space_reservations.values()
         )
 
     def describe(self, group: GroupId) -> list[Transfer]:
@@ -207,8 +207,8 @@ class SnapshotSender:
             for group, driver in self._groups.awake.items()
             for member in driver.replica.needing_snapshot
         ]
-        if self._copy_of or self._pending_room_requests:
-            self._update_copies(now_ms)
+        if self._space_reservations or self._pending_room_requests:
+            self._update_reservations(now_ms)
         for _, group, member in sorted(followers):
             self._schedule_snapshot(
                 now_ms, group, member, self._groups.all[group].leadership.nodes.get(member)
@@ -219,10 +219,10 @@ class SnapshotSender:
             elif now_ms - snapshot.progress_ms > self._settings.snapshot_silence_ms:
                 self._fail(now_ms, key, 0)
 
-    def _update_copies(self, now_ms: int) -> None:
+    def _update_reservations(self, now_ms: int) -> None:
         """Fails the transfers whose receiver has run out of room, and releases the room reserved for
         snapshots that no follower needs any more."""
-        for key, copy in list(self._copy_of.items()):
+        for key, copy in list(self._space_reservations.items()):
             if copy.is_refused and key in self._sending:
                 self._fail(now_ms, key, 0)
             snapshot, replica = self._sending.get(key), self._groups.all[key[0]].replica
@@ -230,19 +230,19 @@ class SnapshotSender:
             if snapshot is None and (
                 key[1] not in replica.needing_snapshot or copy.node not in self._working_peers
             ):
-                self._end_copy(key)
+                self._release_reservation(key)
         self._pending_room_requests = sum(
-            [not (one.is_granted or one.is_refused) for one in self._copy_of.values()]
+            [not (one.is_granted or one.is_refused) for one in self._space_reservations.values()]
         )
 
-    def _end_copy(self, key: _Key) -> None:
-        copy = self._copy_of.pop(key, None)
+    def _release_reservation(self, key: _Key) -> None:
+        copy = self._space_reservations.pop(key, None)
         if copy is not None:
             self._outgoing_copies.end(copy)
 
     def _schedule_snapshot(self, now_ms: int, group: GroupId, member: ReplicaId, node: NodeId | None) -> None:
         key = (group, member)
-        copy = self._copy_of.get(key)
+        copy = self._space_reservations.get(key)
         transfer_count = (
             len(self._wanted) + len(self._sending) + (self._pending_room_requests if copy is None else 0)
         )
@@ -255,8 +255,8 @@ class SnapshotSender:
 
     def on_replica_closed(self, group: GroupId) -> None:
         """Forgets the outgoing snapshots of a group whose replica on this node was destroyed."""
-        for key in [key for key in self._copy_of if key[0] == group]:
-            self._end_copy(key)
+        for key in [key for key in self._space_reservations if key[0] == group]:
+            self._release_reservation(key)
         for table in (self._wanted, self._sending, self._retry_ms, self._refused):
             for key in [key for key in table if key[0] == group]:
                 del table[key]
@@ -297,9 +297,11 @@ class SnapshotSender:
             boot_id = self._working_peers.get(node)
             if boot_id is None or member not in driver.replica.needing_snapshot:
                 continue
-            if key not in self._copy_of:
-                self._copy_of[key] = self._outgoing_copies.reserve_for_snapshot(now_ms, driver, node)
-            if not self._copy_of[key].is_granted:
+            if key not in self._space_reservations:
+                self._space_reservations[key] = self._outgoing_copies.reserve_for_snapshot(
+                    now_ms, driver, node
+                )
+            if not self._space_reservations[key].is_granted:
                 continue
             index = driver.applying.applied
             view = self._store.state_snapshot(group, driver.epoch)
@@ -353,7 +355,7 @@ class SnapshotSender:
             del self._sending[key]
             self._retry_ms.pop(key, None)
             self._refused.pop(key, None)
-            self._end_copy(key)
+            self._release_reservation(key)
             self.sent += 1
             driver = self._groups.all[reply.group]
             driver.replica.on_snapshot_installed(reply.replica, snapshot.index)

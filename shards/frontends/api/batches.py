@@ -81,7 +81,7 @@ class Batch:
         self._write_results: list[_Result] = []
         """The results of finished writes that are waiting to be sorted by call id and sent."""
         self._sender: Final = trio.lowlevel.ParkingLot()
-        self._has_ended = self._is_leaving = self._has_had_calls = self._must_leave = False
+        self._has_input_ended = self._is_leaving = self._has_had_calls = self._must_leave = False
         self.bound_waits = 0
         self._drain_scope: Final = trio.CancelScope()
 
@@ -108,7 +108,7 @@ class Batch:
         with self._drain_scope:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._receive, first_request, nursery)
-                while self._calls or self._write_results or self._response_bytes or not self._has_ended:
+                while self._calls or self._write_results or self._response_bytes or not self._has_input_ended:
                     if not self._write_results and not self._response_bytes:
                         await self._sender.park()
                     await self._answer_writes()
@@ -156,7 +156,7 @@ class Batch:
             if (data := await self._exchange.receive()) is None:
                 break
             request = Request.FromString(data)
-        self._has_ended = True
+        self._has_input_ended = True
         # A program may open a stream without calls just to probe a load balancer. Closing such a stream does
         # not start a move of the session, so it need not wait for withdrawals.
         if self._has_had_calls and self._session.moving is not None and not self._is_leaving:

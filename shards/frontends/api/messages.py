@@ -231,7 +231,7 @@ def field_writer(field: Field) -> Write:
         absent = ABSENT if field.type == "value" else None
         return lambda value, holder: None if value is absent else write_item(value, holder)
     return lambda value, holder: [
-        write_item(each, holder) for each in (value.items() if field.label == "dict" else value)
+        write_item(item, holder) for item in (value.items() if field.label == "dict" else value)
     ]
 
 

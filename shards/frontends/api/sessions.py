@@ -148,7 +148,7 @@ class Session:
         is an outage."""
         self.batches: Final[dict[trio.CancelScope, MovableStream]] = {}
         """The open batch streams, by cancel scope. Only a session that can move records them."""
-        self._alarm = trio.CancelScope()
+        self._early_timer = trio.CancelScope()
         """The timer for ending calls early. Its deadline is no later than any time in ``_call_deadlines``."""
         self._outage = ""
         """The reason for which calls were last ended early."""
@@ -242,8 +242,8 @@ class Session:
         due_s = trio.current_effective_deadline() if is_call else math.inf
         if math.isfinite(due_s):
             due_s -= min(EARLY_S_MAX, EARLY_SHARE * (due_s - trio.current_time()))
-            if due_s < self._alarm.deadline:
-                self._alarm.deadline = due_s
+            if due_s < self._early_timer.deadline:
+                self._early_timer.deadline = due_s
         with trio.CancelScope() as scope:
             self._call_deadlines[scope] = due_s
             if batch is not None:
@@ -325,7 +325,7 @@ class Session:
         while True:
             with trio.CancelScope(
                 deadline=min(self._call_deadlines.values(), default=math.inf)
-            ) as self._alarm:
+            ) as self._early_timer:
                 await trio.sleep_forever()
             now_s = trio.current_time()
             late = [scope for scope, due_s in self._call_deadlines.items() if due_s <= now_s]

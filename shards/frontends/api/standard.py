@@ -103,32 +103,32 @@ def _service_names() -> list[str]:
     return [service.full_name for file in files for service in file.services_by_name.values()]
 
 
-def _status_for_request(trouble: Callable[[], str], data: bytes) -> str:
+def _status_for_request(unavailable_reason: Callable[[], str], data: bytes) -> str:
     if _parse("grpc.health.v1.HealthCheckRequest", data).service not in ("", *_service_names()):
         return "SERVICE_UNKNOWN"
-    return _health_status(trouble)
+    return _health_status(unavailable_reason)
 
 
-def _health_status(trouble: Callable[[], str]) -> str:
-    return "NOT_SERVING" if trouble() else "SERVING"
+def _health_status(unavailable_reason: Callable[[], str]) -> str:
+    return "NOT_SERVING" if unavailable_reason() else "SERVING"
 
 
 def _encode_health(state: str) -> bytes:
     return bytes(_message_class("grpc.health.v1.HealthCheckResponse")(status=state).SerializeToString())
 
 
-async def _check(trouble: Callable[[], str], peer: Peer, data: bytes) -> bytes:
-    if (state := _status_for_request(trouble, data)) == "SERVICE_UNKNOWN":
+async def _serve_health_check(unavailable_reason: Callable[[], str], peer: Peer, data: bytes) -> bytes:
+    if (state := _status_for_request(unavailable_reason, data)) == "SERVICE_UNKNOWN":
         raise Failure(Status.NOT_FOUND, "unknown service")
     return _encode_health(state)
 
 
-async def _watch(trouble: Callable[[], str], exchange: Exchange) -> None:
-    last_state = _status_for_request(trouble, await exchange.receive() or b"")
+async def _serve_health_watch(unavailable_reason: Callable[[], str], exchange: Exchange) -> None:
+    last_state = _status_for_request(unavailable_reason, await exchange.receive() or b"")
     exchange.send(_encode_health(last_state))
     while last_state != "SERVICE_UNKNOWN":
         await trio.sleep(POLL_S)
-        if (state := _health_status(trouble)) != last_state:
+        if (state := _health_status(unavailable_reason)) != last_state:
             exchange.send(_encode_health(last_state := state))
     await trio.sleep_forever()
 
@@ -162,16 +162,16 @@ async def _reflect(exchange: Exchange) -> None:
         exchange.send(_message_class("reflection.Response")(asked=data, **fields).SerializeToString())
 
 
-def unary_methods(trouble: Callable[[], str]) -> dict[bytes, Unary]:
-    """Returns the handlers of the standard unary methods, by path. ``trouble`` returns why the service cannot
-    serve, or an empty string if it can."""
-    return {b"/grpc.health.v1.Health/Check": partial(_check, trouble)}
+def unary_methods(unavailable_reason: Callable[[], str]) -> dict[bytes, Unary]:
+    """Returns the handlers of the standard unary methods, by path. ``unavailable_reason`` returns why the
+    service cannot serve, or an empty string if it can."""
+    return {b"/grpc.health.v1.Health/Check": partial(_serve_health_check, unavailable_reason)}
 
 
-def streaming_methods(trouble: Callable[[], str]) -> dict[bytes, Streaming]:
+def streaming_methods(unavailable_reason: Callable[[], str]) -> dict[bytes, Streaming]:
     """Returns the handlers of the standard streaming methods, by path."""
     return {
-        b"/grpc.health.v1.Health/Watch": partial(_watch, trouble),
+        b"/grpc.health.v1.Health/Watch": partial(_serve_health_watch, unavailable_reason),
         b"/grpc.reflection.v1.ServerReflection/ServerReflectionInfo": _reflect,
         b"/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo": _reflect,
     }

@@ -90,7 +90,7 @@ Method = Callable[["_Session", Message], Awaitable[Fields | bytes]]
 """The handler of a unary etcd method. It returns the fields of the response, or the encoded response."""
 
 
-def _weigh(path: bytes, message: bytes) -> tuple[int, bool]:
+def _estimate_cost(path: bytes, message: bytes) -> tuple[int, bool]:
     weight = RequestCost(path, message)
     return weight.entries, weight.is_local
 
@@ -100,7 +100,7 @@ ETCD: Final = Dialect(
     stopped=STOPPED,
     overloaded=TOO_MANY_REQUESTS,
     urgent=(b"/LeaseKeepAlive", b"/lease/keepalive"),
-    weigh=_weigh,
+    weigh=_estimate_cost,
     refuse=translate_denial,
     check=check_parts,
     direct_read=b"/etcdserverpb.KV/Range",
@@ -113,14 +113,19 @@ class _Session:
     """The state for one etcd caller: its in-process Quorate client, and its calls in progress."""
 
     def __init__(
-        self, space: KeySpace, lines: WaitQueues, random: Random, driver: ClientDriver, direct: DirectCalls
+        self,
+        space: KeySpace,
+        wait_queues: WaitQueues,
+        random: Random,
+        driver: ClientDriver,
+        direct: DirectCalls,
     ) -> None:
         self.space: Final = space
         self.driver: Final = driver
         self.direct: Final = direct
-        self.feed: Final = lines.feed
+        self.feed: Final = wait_queues.feed
         self.random: Final = random
-        self.queues: Final = Queues(space, lines, random)
+        self.queues: Final = Queues(space, wait_queues, random)
         self.renewals: Final = Renewals()
         self.active_calls = 0
         """The number of calls in progress that run in a task."""
@@ -305,7 +310,7 @@ class Gateway:
         feed, usage, key_space = self._feed, self._usage, self._source.primitive
         if feed is None or key_space is None:
             return None
-        return key_space, usage.watches - feed.inner_watches, usage.waiting
+        return key_space, usage.watches - feed.internal_watches, usage.waiting
 
     # --- Callers --------------------------------------------------------------------------------------
 
@@ -421,7 +426,7 @@ class Gateway:
         if session is not None:
             session.ended.set()
 
-    def _end_idle(self) -> None:
+    def _end_idle_sessions(self) -> None:
         """Closes the in-process clients that have been idle for a while, or whose callers have lost the right
         to read."""
         is_nearly_full = len(self._sessions) >= NEARLY_FULL * self._callers_max
@@ -444,9 +449,9 @@ class Gateway:
             client.driver.soon = self._soon
             yield self._make_space(client)
 
-    def _make_session(self, caller: Caller, client: Client, lines: WaitQueues) -> _Session:
+    def _make_session(self, caller: Caller, client: Client, wait_queues: WaitQueues) -> _Session:
         space, driver = self._make_space(client), client.driver
-        space.keeper = lines.feed.space
+        space.keeper = wait_queues.feed.space
         direct = DirectCalls(
             driver,
             space.ref,
@@ -457,7 +462,7 @@ class Gateway:
             ),
             leave=self.port.begin,
         )
-        return _Session(space, lines, self._random, driver, direct)
+        return _Session(space, wait_queues, self._random, driver, direct)
 
     # --- Direct calls ---------------------------------------------------------------------------------
 
@@ -486,7 +491,7 @@ class Gateway:
                 session.direct.fail_overdue(
                     session.driver.clock() - int(REQUEST_TIMEOUT_S * 1000), trio.TooSlowError()
                 )
-            self._end_idle()
+            self._end_idle_sessions()
 
     # --- Methods --------------------------------------------------------------------------------------
 
@@ -519,12 +524,12 @@ class Gateway:
             handlers[f"/{path}".encode()] = self._make_handler(
                 name, method, waits=name in ("Lock", "Campaign")
             )
-        handlers[b"/etcdserverpb.Cluster/MemberList"] = self._members
-        handlers[b"/etcdserverpb.Maintenance/Status"] = self._status
-        handlers[b"/etcdserverpb.Maintenance/Alarm"] = self._alarm
+        handlers[b"/etcdserverpb.Cluster/MemberList"] = self._serve_member_list
+        handlers[b"/etcdserverpb.Maintenance/Status"] = self._serve_status
+        handlers[b"/etcdserverpb.Maintenance/Alarm"] = self._serve_alarm
         handlers[b"/grpc.health.v1.Health/Check"] = self._probes.check
-        handlers[b"/etcdserverpb.Auth/Authenticate"] = self._authenticate
-        handlers[b"/etcdserverpb.Auth/AuthStatus"] = self._auth_status
+        handlers[b"/etcdserverpb.Auth/Authenticate"] = self._serve_authenticate
+        handlers[b"/etcdserverpb.Auth/AuthStatus"] = self._serve_auth_status
         return handlers
 
     def _make_handler(self, name: str, method: Method, *, waits: bool = False) -> Unary:
@@ -545,9 +550,9 @@ class Gateway:
     def _streaming_handlers(self) -> Mapping[bytes, Streaming]:
         return {
             b"/etcdserverpb.Watch/Watch": self._watch,
-            b"/etcdserverpb.Lease/LeaseKeepAlive": self._keep_alive,
-            b"/v3electionpb.Election/Observe": self._observe,
-            b"/etcdserverpb.Maintenance/Snapshot": self._snapshot,
+            b"/etcdserverpb.Lease/LeaseKeepAlive": self._serve_keep_alive,
+            b"/v3electionpb.Election/Observe": self._serve_observe,
+            b"/etcdserverpb.Maintenance/Snapshot": self._serve_snapshot,
             b"/grpc.health.v1.Health/Watch": self._probes.watch,
         }
 
@@ -555,15 +560,15 @@ class Gateway:
         async with self._use_session(exchange.peer, is_stream=True) as session:
             await serve_watches(exchange, session.space, session.feed, self._settings.progress_interval_s)
 
-    async def _keep_alive(self, exchange: Exchange) -> None:
+    async def _serve_keep_alive(self, exchange: Exchange) -> None:
         async with self._use_session(exchange.peer, is_stream=True) as session:
             await session.renewals.serve(exchange)
 
-    async def _observe(self, exchange: Exchange) -> None:
+    async def _serve_observe(self, exchange: Exchange) -> None:
         async with self._use_session(exchange.peer, is_stream=True) as session:
             await session.queues.observe(exchange)
 
-    async def _snapshot(self, exchange: Exchange) -> None:
+    async def _serve_snapshot(self, exchange: Exchange) -> None:
         """Serves ``Snapshot``. The snapshot contains all data of the cluster, so only cluster administrators
         may get it."""
         await self._logins.authorize(exchange.peer, BACKUP)
@@ -575,7 +580,7 @@ class Gateway:
                 exchange, partial(attach, [self._address], partial(self._dial, caller), name=name)
             )
 
-    async def _alarm(self, peer: Peer, data: bytes) -> bytes:
+    async def _serve_alarm(self, peer: Peer, data: bytes) -> bytes:
         """Serves ``Alarm``. Only administrators of the key space may raise or disarm alarms."""
         request = decode_request("AlarmRequest", data)
         async with self._use_session(peer) as session:
@@ -588,45 +593,45 @@ class Gateway:
             )  # Check here: some requests never reach the engine's check.
             return encode("AlarmResponse", await self._alarms.change(session.space, request))
 
-    async def _members(self, peer: Peer, data: bytes) -> bytes:
+    async def _serve_member_list(self, peer: Peer, data: bytes) -> bytes:
         """Serves ``MemberList`` from this node alone, unless the caller asks for a linearizable answer."""
         if decode_request("MemberListRequest", data).linearizable:
             async with self._use_session(peer) as session:
                 header = session.space.header((await session.space.state()).revision)
         else:
             await self._logins.authorize(peer, self._logins.read_need, is_local=True)
-            header = self._header(0)
+            header = self._encode_header(0)
         members = self._cluster.members(uses_tls=peer.caller.uses_tls)
         return encode("MemberListResponse", {"header": header, "members": list(members)})
 
-    async def _status(self, peer: Peer, data: bytes) -> bytes:
+    async def _serve_status(self, peer: Peer, data: bytes) -> bytes:
         """Serves ``Status`` from this node alone, without contacting other nodes."""
         await self._logins.authorize(peer, self._logins.read_need, is_local=True)
-        header = self._header(self._view.revision())
+        header = self._encode_header(self._view.revision())
         return encode("StatusResponse", {"header": header, **self._cluster.status()})
 
-    async def _authenticate(self, peer: Peer, data: bytes) -> bytes:
+    async def _serve_authenticate(self, peer: Peer, data: bytes) -> bytes:
         """Serves ``Authenticate``. The password must be one of the user's tokens, and is returned as the
         token for later calls."""
         request = decode_request("AuthenticateRequest", data)
         if self._node.engine.cluster is None:  # The node does not know yet whether access control is on.
             await self._wait_until_ready(is_stream=False)
         caller = await self._logins.log_in(peer, request.name, request.password)
-        header = self._header(self._view.revision() if self._logins.may_read(caller) else 0)
+        header = self._encode_header(self._view.revision() if self._logins.may_read(caller) else 0)
         return encode("AuthenticateResponse", {"header": header, "token": request.password})
 
-    async def _auth_status(self, peer: Peer, data: bytes) -> bytes:
+    async def _serve_auth_status(self, peer: Peer, data: bytes) -> bytes:
         """Serves ``AuthStatus``. It answers even unauthenticated callers, so it does not reveal the
         revision."""
         await self._wait_until_ready(is_stream=False)
         answer = {
-            "header": self._header(0),
+            "header": self._encode_header(0),
             "enabled": self._logins.is_login_required(peer),
             "authRevision": 1,
         }
         return encode("AuthStatusResponse", answer)
 
-    def _header(self, revision: int) -> bytes:
+    def _encode_header(self, revision: int) -> bytes:
         """Returns an encoded response header, built from this node's own knowledge. Raises Failure before the
         cluster has formed."""
         if self._node.engine.shard_map is None:

@@ -50,7 +50,7 @@ class LeaderMonitor:
     def __init__(self, group: Group) -> None:
         self._group: Final = group
         self._streams: Final[set[trio.CancelScope]] = set()
-        self._absent_s = 0.0
+        self._leaderless_s = 0.0
         """The seconds for which there has been no leader. Time during which this process was paused does not
         count."""
         self._last_leader = 0
@@ -67,11 +67,11 @@ class LeaderMonitor:
                 min(LEADER_QUERY_TIMEOUT_S * patience, trio.current_time() - began_s) if await ask() else 0.0
             )
             leader = self._group.leader()
-            self._absent_s = 0.0 if leader else self._absent_s + waited_s + POLL_S
+            self._leaderless_s = 0.0 if leader else self._leaderless_s + waited_s + POLL_S
             if leader and leader != self._last_leader:
                 self._last_leader = leader
                 self.changes += 1
-            if self._absent_s > END_S * patience:
+            if self._leaderless_s > END_S * patience:
                 for scope in self._streams:
                     scope.cancel()
             await trio.sleep(POLL_S)
@@ -81,7 +81,7 @@ class LeaderMonitor:
         longest_s = REFUSE_S * self._group.patience()
         until_s = trio.current_time() + longest_s
         while not self._group.leader():
-            if self._absent_s > longest_s or trio.current_time() >= until_s:
+            if self._leaderless_s > longest_s or trio.current_time() >= until_s:
                 raise no_leader_failure()
             await trio.sleep(_PAUSE_S)
 

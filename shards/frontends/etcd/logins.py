@@ -86,7 +86,7 @@ class Logins:
         return caller if caller is not None and self.may_read(caller) else None
 
     def _identify_locally(self, peer: Peer, *, is_local: bool = False) -> Caller | None:
-        if not is_local and self._gate.is_unsure(peer.caller):
+        if not is_local and self._gate.is_access_unknown(peer.caller):
             return None
         # Clients keep sending their login token after access control is switched off, so accept any token
         # then. Still identify the caller by a valid token, so that its calls continue when access control is

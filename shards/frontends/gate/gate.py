@@ -142,7 +142,7 @@ class Gate:
             raise self.refuse(peer_identity, verdict, token=token)
         return verdict
 
-    def is_unsure(self, caller: Caller) -> bool:
+    def is_access_unknown(self, caller: Caller) -> bool:
         """Whether the node does not know yet if this caller must authenticate, because it has not caught up
         with group 0; see ``cluster_news.py``."""
         return self._news is not None and self._news.must_catch_up and not caller.is_trusted
@@ -156,7 +156,7 @@ class Gate:
         )
 
     def _is_behind(self, caller: Caller, needs_news: bool) -> bool:
-        if needs_news and self.is_unsure(caller):
+        if needs_news and self.is_access_unknown(caller):
             return True
         is_on = self._peer_access_is_on
         return is_on is not None and not caller.is_trusted and (is_on or needs_user(self.access(), caller))

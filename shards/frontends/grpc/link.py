@@ -146,8 +146,8 @@ class Link:
         "is_draining",
         "is_leaving",
         "is_paused",
+        "last_received_s",
         "on_uncongested",
-        "seen_s",
         "sent_bytes",
         "wire",
     )
@@ -199,7 +199,7 @@ class Link:
         self.sent_bytes = 0
         """The total number of bytes passed to ``wire`` for sending."""
         self.is_leaving = False
-        self.seen_s = tasks.now()
+        self.last_received_s = tasks.now()
         """When data last arrived from the client."""
 
     @property
@@ -240,7 +240,7 @@ class Link:
     def take(self, data: bytes) -> bool:
         """Handles received bytes. Returns False if reading must stop: temporarily if ``is_paused`` is set,
         and otherwise because the connection must be closed."""
-        self.seen_s = self._tasks.now()
+        self.last_received_s = self._tasks.now()
         if not self._process_input(data):
             return False
         self.is_paused = self._is_full()
@@ -268,7 +268,7 @@ class Link:
             self._plain.receive(data)
             return []
         try:
-            return self.connection.receive(data, self.seen_s)
+            return self.connection.receive(data, self.last_received_s)
         except NotHttp2 as not_http2:
             self._plain = PlainHttp(not self.dialect.no_http)
             self._plain.receive(not_http2.data)

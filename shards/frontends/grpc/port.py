@@ -160,7 +160,7 @@ class Port:
             is_nearly_full = self.door.connections >= NEARLY_FULL * self.door.limits.all
             for link, client in list(self._open.items()):
                 client.denials.clear()
-                if is_nearly_full and link.seen_s <= idle_since_s and not link.is_used:
+                if is_nearly_full and link.last_received_s <= idle_since_s and not link.is_used:
                     with self._contain_faults(link):
                         link.leave()
                 elif not self._dialect.has_silent_streams:

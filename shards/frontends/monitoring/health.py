@@ -21,7 +21,7 @@ from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId
 from quorate.router.wire.answers import NodeCondition
 from quorate.router.wire.status import Database
 from quorate.shards.engine.engine import Engine
-from quorate.shards.engine.health.readiness import Check, find_groups_to_replace, is_ready, lacks_quorum
+from quorate.shards.engine.health.readiness import Check, find_groups_awaiting_replica, is_ready, lacks_quorum
 from quorate.shards.engine.health.reservations import build_reservation_warnings
 from quorate.shards.frontends.monitoring.measured import DatabaseStatus, MeasuredNode
 from quorate.shards.replica.system.quotas import count_stale, read_quotas, read_reached_quotas
@@ -53,7 +53,7 @@ def _run_node_checks(node: MeasuredNode, *, was_ready: bool) -> list[Check]:
     )
     awaited_peers = ", ".join(node.peers.awaited_peers())
     state = node.engine.cluster
-    replacing = [] if state is None else find_groups_to_replace(state, node.engine.node)
+    replacing = [] if state is None else find_groups_awaiting_replica(state, node.engine.node)
     node_level_checks = [
         Check("replacement", _format_group_problem("a lost replica is yet to be replaced", replacing)),
         Check("peers", awaited_peers and f"it has just started, and has not reached {awaited_peers} yet"),

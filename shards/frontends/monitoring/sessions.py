@@ -53,14 +53,14 @@ def merge_registrations(registered: Iterable[Registration]) -> list[SessionRow]:
     return [
         {
             "id": id,
-            "groups": sorted(one["group"] for one in of_session),
-            "holdings": sum(one["holdings"] for one in of_session),
-            "waiting": _count_waiting_calls(of_session),
-            "timeout_ms": max(one["timeout_ms"] for one in of_session),
-            "heard_ms_ago": min(one["heard_ms_ago"] for one in of_session),
-            "ending": any(one["ending"] for one in of_session),
+            "groups": sorted(one["group"] for one in registrations),
+            "holdings": sum(one["holdings"] for one in registrations),
+            "waiting": _count_waiting_calls(registrations),
+            "timeout_ms": max(one["timeout_ms"] for one in registrations),
+            "heard_ms_ago": min(one["heard_ms_ago"] for one in registrations),
+            "ending": any(one["ending"] for one in registrations),
         }
-        for id, of_session in sorted(sessions.items())
+        for id, registrations in sorted(sessions.items())
     ]
 
 

@@ -122,13 +122,13 @@ class NodeThread:
         await node.ready.wait()
         self.ready.set_result(None)
 
-    def _serve(self, connected: socket.socket) -> None:
+    def _serve(self, node_socket: socket.socket) -> None:
         if self._node is None:
-            connected.close()
+            node_socket.close()
             return
         # If the node is stopping, it closes the socket, so the client sees that the connection has ended.
         with suppress(ConnectionRefusedError):
-            self._node.serve(connected)
+            self._node.serve(node_socket)
 
 
 def _new_uncancellable_future() -> Future[Any]:

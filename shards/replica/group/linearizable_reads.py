@@ -90,7 +90,7 @@ class LinearizableReads:
         """Queues a read for the next ReadIndex round."""
         self._queued.append(read)
 
-    def check_freshness(self, check: FreshnessCheck) -> None:
+    def add_freshness_check(self, check: FreshnessCheck) -> None:
         """Queues another replica's request for the commit index. The request waits for the next ReadIndex
         round."""
         self.freshness_checks.append(check)

@@ -199,7 +199,7 @@ class Openings:
             del self.refusals[next(iter(self.refusals))]
         self.refusals[primitive] = refusal
 
-    def number_proposal(self, place: Place) -> int:
+    def assign_proposal_number(self, place: Place) -> int:
         """Assigns a 32-bit request number to the proposal of a partition's OPEN record, and returns the
         number."""
         self._proposal_counter = (self._proposal_counter + 1) & 0xFFFF_FFFF

@@ -97,7 +97,7 @@ class Waiters:
         if entry is not None:
             entry.written_us = now_us
 
-    def note_run(self, proposed_us: int, run_us: int) -> None:
+    def record_run_time(self, proposed_us: int, run_us: int) -> None:
         """Records, for latency metrics, that users' state machines ran for ``run_us`` in the engine round
         that began at ``proposed_us``. The time is stored in that round's entries. A round reads the clock
         only once, so this time would otherwise be counted as part of the sync."""
@@ -338,12 +338,12 @@ class Proposals:
         if self._timestamped_count and len(queue) > self._timestamped_count:
             if self._must_hold_large(replica):
                 self._overtake(replica, log_time_ms, waiters, now_us, level, unix_ms=unix_ms)
-            self._note_arrivals(now_us)
+            self._record_arrival_times(now_us)
         while len(queue) > self.waiting:
             if self._bytes >= LARGE_BYTES and self._must_hold_large(replica):
                 if not self._timestamped_count:
                     self._overtake(replica, log_time_ms, waiters, now_us, level, unix_ms=unix_ms)
-                    self._note_arrivals(now_us)
+                    self._record_arrival_times(now_us)
                 self.is_holding = bool(queue)
                 return
             size = count = commands = 0
@@ -371,14 +371,14 @@ class Proposals:
             index = replica.propose(encode_entry(log_time_ms, datas, level, unix_ms))
             if index is None:  # Too much is uncommitted: the records stay in the queue.
                 if not self._timestamped_count:
-                    self._note_arrivals(now_us)
+                    self._record_arrival_times(now_us)
                 return
             del queue[:count]
             self._bytes -= size
             arrived_us = self._take_arrival(count) if self._timestamped_count else now_us
             waiters.add(index, ProposedEntry(replica.term, records, origins, arrived_us, now_us))
         if queue:
-            self._note_arrivals(now_us)
+            self._record_arrival_times(now_us)
         else:
             self._keeps_order = False
 
@@ -433,7 +433,7 @@ class Proposals:
             for position in chosen[::-1]:
                 self._bytes -= len(queue.pop(position)[0])
 
-    def _note_arrivals(self, now_us: int) -> None:
+    def _record_arrival_times(self, now_us: int) -> None:
         """Records ``now_us`` as the arrival time of all queued records that have no arrival time yet."""
         if len(self._queue) > self._timestamped_count:
             self._arrivals.append((len(self._queue) - self._timestamped_count, now_us))

@@ -78,7 +78,9 @@ class Congestion:
         given as (origin, group, encoded query), and the caller submits it again. Returns at most
         ``RESUMED_PER_ROUND`` reads for each connection."""
         resumed: list[DeferredRead] = []
-        for route in [deferred_way for deferred_way in self._deferred if deferred_way not in self.congested]:
+        for route in [
+            deferred_route for deferred_route in self._deferred if deferred_route not in self.congested
+        ]:
             clients = self._deferred[route]
             for _ in range(RESUMED_PER_ROUND):
                 connection = next(iter(clients))

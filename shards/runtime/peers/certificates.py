@@ -101,40 +101,40 @@ class PeerCertificates:
     def drop_revoked(self) -> None:
         """Closes the connections whose certificates have been revoked since their handshake."""
         for link, session in list(self._tls_sessions.items()):
-            proof = self._proofs.get(link)
-            if session.is_revoked or (proof is not None and proof.session.is_revoked):
+            verified = self._proofs.get(link)
+            if session.is_revoked or (verified is not None and verified.session.is_revoked):
                 log.warning("peer connection closed", reason=NODE_REVOKED)
                 link.close()
 
     def recheck_peer(self, peer: PeerLink, nursery: trio.Nursery) -> None:
         """Starts a new TLS handshake with a peer if its certificate must be verified again. Closes the
         connection if the peer has had no trusted certificate for too long."""
-        proof = self._proofs.get(peer.link)
-        if proof is None:
+        verified = self._proofs.get(peer.link)
+        if verified is None:
             return
-        distrust_reason = proof.distrust_reason
-        proof.untrusted_ticks = proof.untrusted_ticks + 1 if distrust_reason else 0
-        if proof.untrusted_ticks > self._lapsed_beats_max:
+        distrust_reason = verified.distrust_reason
+        verified.untrusted_ticks = verified.untrusted_ticks + 1 if distrust_reason else 0
+        if verified.untrusted_ticks > self._lapsed_beats_max:
             self._close_untrusted(peer, distrust_reason)
-        elif proof.needs_recheck and not proof.is_probing:
-            proof.is_probing = True
+        elif verified.needs_recheck and not verified.is_probing:
+            verified.is_probing = True
             nursery.start_soon(
-                keep_running, f"probing {peer.name}", self._probe_certificate, peer.name, proof
+                keep_running, f"probing {peer.name}", self._probe_certificate, peer.name, verified
             )
 
-    async def _probe_certificate(self, name: str, proof: VerifiedCertificate) -> None:
+    async def _probe_certificate(self, name: str, verified: VerifiedCertificate) -> None:
         await self._probe(name)
-        if proof.needs_recheck:
+        if verified.needs_recheck:
             await trio.sleep(self._probe_s)
-        proof.is_probing = False
+        verified.is_probing = False
 
     def adopt_probe_certificate(self, probe: SocketLink, theirs: Hello) -> None:
         """Records the certificate that a peer presented on a probe connection. That certificate then also
         counts for the established connection to the same peer process."""
         peer, session = self._connected.get(theirs.name), self._tls_sessions.get(probe)
-        proof = None if peer is None else self._proofs.get(peer.link)
-        if proof is not None and session is not None and proof.boot_id == theirs.boot_id:
-            proof.take(session)
+        verified = None if peer is None else self._proofs.get(peer.link)
+        if verified is not None and session is not None and verified.boot_id == theirs.boot_id:
+            verified.take(session)
 
     def end_if_revoked(self, name: str, reason: str | None) -> None:
         """Closes the connection to a peer if a probe has failed because either node's certificate is

@@ -158,7 +158,7 @@ class ShippingStore:
         self._pending.append((mark, data))
         return len(data)
 
-    def write_note(self, offset: int, data: bytes) -> None:
+    def write_log_times(self, offset: int, data: bytes) -> None:
         """Writes ``data`` at ``offset`` in the groups' saved log times. The write goes to the cache, and is
         queued for the journal. A node makes such writes several times a second, even when it is idle. So they
         also serve as heartbeats for the standbys, and let a copy of the store progress while there are no
@@ -222,4 +222,4 @@ class _ShippedNotes:
         return self._store.cache.notes.read(offset, size)
 
     def write(self, offset: int, data: bytes) -> None:
-        self._store.write_note(offset, data)
+        self._store.write_log_times(offset, data)

@@ -15,16 +15,16 @@ from quorate.shards.storage.store.layout import (
     LOG_KEY,
     STATE_PREFIX,
     applied_key,
-    base_key,
+    compaction_point_key,
     encode_applied,
-    encode_base,
+    encode_compaction_point,
     encode_replica,
-    encode_staged,
+    encode_reserved_epoch,
     encode_tombstone,
     hard_state_key,
     hard_state_row,
     replica_key,
-    staged_key,
+    reserved_epoch_key,
     state_end,
     state_prefix,
     tombstone_key,
@@ -170,13 +170,13 @@ class RocksBatch:
         term. If ``keep`` is false, all later entries are deleted too."""
         end = LOG_KEY.pack(group, index + 1) if keep else LOG_KEY.pack(group + 1, 0)
         self.ranges.append((LOG, LOG_KEY.pack(group, 0), end))
-        self.rows.append((META, base_key(group), encode_base(group, index, term)))
+        self.rows.append((META, compaction_point_key(group), encode_compaction_point(group, index, term)))
         self.cuts.append(LogCut(group, index, term, keep))
 
     def use_epoch(self, group: GroupId, epoch: int) -> None:
         """Reserves an epoch (a numbered copy of the group's state) for an incoming snapshot, and deletes any
         rows left under that epoch."""
-        self.rows.append((META, staged_key(group), encode_staged(group, epoch)))
+        self.rows.append((META, reserved_epoch_key(group), encode_reserved_epoch(group, epoch)))
         self.drop_state(group, epoch)
 
     def drop_state(self, group: GroupId, epoch: int) -> None:
@@ -189,7 +189,7 @@ class RocksBatch:
         group = replica.group
         self.ranges.append((LOG, LOG_KEY.pack(group, 0), LOG_KEY.pack(group + 1, 0)))
         self.ranges.append((STATE, state_prefix(group, 0), STATE_PREFIX.pack(group + 1, 0)))
-        for key_of in (replica_key, hard_state_key, applied_key, base_key, staged_key):
+        for key_of in (replica_key, hard_state_key, applied_key, compaction_point_key, reserved_epoch_key):
             self.rows.append((META, key_of(group), None))
         self.rows.append((META, tombstone_key(group), encode_tombstone(group, replica.replica)))
         self.destroyed.append(group)

@@ -58,7 +58,7 @@ _REPLICA: Final = struct.Struct(">QI")
 _HARD_STATE: Final = struct.Struct(">QQQ")
 _HARD_STATE_ROW: Final = struct.Struct(">cI" + "QQQ")
 _APPLIED: Final = struct.Struct(">Q")
-_BASE: Final = struct.Struct(">QQ")
+_COMPACTION_POINT: Final = struct.Struct(">QQ")
 _EPOCH: Final = struct.Struct(">I")
 _TOMBSTONE: Final = struct.Struct(">Q")
 
@@ -91,13 +91,13 @@ def applied_key(group: GroupId) -> bytes:
     return _GROUP_KEY.pack(b"A", group)
 
 
-def base_key(group: GroupId) -> bytes:
+def compaction_point_key(group: GroupId) -> bytes:
     """Returns the key of the row that stores a group's log compaction point. That is the index and term of
     the last entry that compaction has deleted from the start of the log."""
     return _GROUP_KEY.pack(b"B", group)
 
 
-def staged_key(group: GroupId) -> bytes:
+def reserved_epoch_key(group: GroupId) -> bytes:
     """Returns the key of the row that stores the last epoch reserved for an incoming snapshot. An epoch is
     the number of a stored copy of the group's state."""
     return _GROUP_KEY.pack(b"E", group)
@@ -213,30 +213,30 @@ def decode_applied(group: GroupId, row: bytes) -> tuple[Index, Membership]:
     return Index(_APPLIED.unpack_from(content)[0]), membership
 
 
-def encode_base(group: GroupId, index: Index, term: Term) -> bytes:
+def encode_compaction_point(group: GroupId, index: Index, term: Term) -> bytes:
     """Encodes the index and term of the last entry that was deleted from the start of a group's log by
     compaction."""
-    return add_checksum(base_key(group), _BASE.pack(index, term))
+    return add_checksum(compaction_point_key(group), _COMPACTION_POINT.pack(index, term))
 
 
-def decode_base(group: GroupId, row: bytes) -> tuple[Index, Term]:
+def decode_compaction_point(group: GroupId, row: bytes) -> tuple[Index, Term]:
     """Decodes the index and term of the last entry that was deleted from the start of a group's log by
     compaction. Raises :class:`StoreDamaged` if the row is corrupt."""
-    key = base_key(group)
-    index, term = _unpack(_BASE, key, verify_checksum(key, row))
+    key = compaction_point_key(group)
+    index, term = _unpack(_COMPACTION_POINT, key, verify_checksum(key, row))
     return Index(index), Term(term)
 
 
-def encode_staged(group: GroupId, epoch: int) -> bytes:
+def encode_reserved_epoch(group: GroupId, epoch: int) -> bytes:
     """Encodes the row that stores the last epoch reserved for an incoming snapshot. An epoch is the number of
     a stored copy of the group's state."""
-    return add_checksum(staged_key(group), _EPOCH.pack(epoch))
+    return add_checksum(reserved_epoch_key(group), _EPOCH.pack(epoch))
 
 
-def decode_staged(group: GroupId, row: bytes) -> int:
+def decode_reserved_epoch(group: GroupId, row: bytes) -> int:
     """Decodes the number (epoch) of the last copy of a group's state that was reserved for an incoming
     snapshot. Raises :class:`StoreDamaged` if the row is corrupt."""
-    key = staged_key(group)
+    key = reserved_epoch_key(group)
     return _unpack(_EPOCH, key, verify_checksum(key, row))[0]
 
 

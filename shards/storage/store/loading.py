@@ -13,21 +13,21 @@ from quorate.shards.storage.store.layout import (
     GROUP_MAX,
     LOG_KEY,
     applied_key,
-    base_key,
+    compaction_point_key,
     decode_applied,
-    decode_base,
+    decode_compaction_point,
     decode_hard_state,
     decode_replica,
-    decode_staged,
+    decode_reserved_epoch,
     decode_tombstone,
     group_of_key,
     hard_state_key,
-    staged_key,
+    reserved_epoch_key,
 )
 from quorate.shards.storage.store.views import LogEnds, Reader, scan_forward
 
 _LOG_END: Final = LOG_KEY.pack(GROUP_MAX + 1, 0)
-NO_BASE: Final = (Index(0), Term(0))
+NO_COMPACTION_POINT: Final = (Index(0), Term(0))
 
 
 def load_replicas(meta: Reader) -> Iterator[StoredReplica]:
@@ -40,14 +40,14 @@ def load_replicas(meta: Reader) -> Iterator[StoredReplica]:
         if hard_state is None or applied_row is None:
             raise StoreDamaged(f"group {group} has lost its hard state or its applied index")
         index, membership = decode_applied(group, applied_row)
-        staged_row = meta.get(staged_key(group))
+        reserved_epoch_row = meta.get(reserved_epoch_key(group))
         yield StoredReplica(
             identity=ReplicaIdentity(group, replica),
             membership=membership,
             hard_state=decode_hard_state(group, hard_state),
             applied=index,
             epoch=epoch,
-            epoch_used=0 if staged_row is None else decode_staged(group, staged_row),
+            epoch_used=0 if reserved_epoch_row is None else decode_reserved_epoch(group, reserved_epoch_row),
         )
 
 
@@ -71,7 +71,7 @@ def check_logs(log: Reader, meta: Reader, replicas: dict[GroupId, StoredReplica]
     """
     ends: dict[GroupId, LogEnds] = {}
     group: GroupId | None = None
-    base, last, applied = NO_BASE, Index(0), Index(0)
+    base, last, applied = NO_COMPACTION_POINT, Index(0), Index(0)
     record = b""
     for key, row in scan_forward(log.cursor(_LOG_END), b"", _LOG_END, 0):
         row_group, index = LOG_KEY.unpack(key)
@@ -80,7 +80,11 @@ def check_logs(log: Reader, meta: Reader, replicas: dict[GroupId, StoredReplica]
                 ends[group] = _check_log_ends(replicas[group], base, last, record)
             if row_group not in replicas:
                 raise StoreDamaged(f"there are log records of group {row_group}, which has no replica here")
-            group, base, applied = row_group, _load_log_base(meta, row_group), replicas[row_group].applied
+            group, base, applied = (
+                row_group,
+                _load_compaction_point(meta, row_group),
+                replicas[row_group].applied,
+            )
             last = base[0]
         if index != last + 1:
             raise StoreDamaged(f"the log of group {group} has a gap between entries {last} and {index}")
@@ -91,14 +95,14 @@ def check_logs(log: Reader, meta: Reader, replicas: dict[GroupId, StoredReplica]
         ends[group] = _check_log_ends(replicas[group], base, last, record)
     for row_group, replica in replicas.items():
         if row_group not in ends:
-            base = _load_log_base(meta, row_group)
+            base = _load_compaction_point(meta, row_group)
             ends[row_group] = _check_log_ends(replica, base, base[0], b"")
     return ends
 
 
-def _load_log_base(meta: Reader, group: GroupId) -> tuple[Index, Term]:
-    row = meta.get(base_key(group))
-    return NO_BASE if row is None else decode_base(group, row)
+def _load_compaction_point(meta: Reader, group: GroupId) -> tuple[Index, Term]:
+    row = meta.get(compaction_point_key(group))
+    return NO_COMPACTION_POINT if row is None else decode_compaction_point(group, row)
 
 
 def _check_log_ends(replica: StoredReplica, base: tuple[Index, Term], last: Index, record: bytes) -> LogEnds:

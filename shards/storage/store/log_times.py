@@ -75,7 +75,7 @@ class LogTimes:
     """Saves and restores the log time of a node's groups across restarts. ``now_ms`` is always the node's
     monotonic clock."""
 
-    __slots__ = ("_cached_notes", "_notes", "_ran_ms", "_saved_ms", "_since_ms", "_store_id")
+    __slots__ = ("_cached_notes", "_notes", "_saved_ms", "_since_ms", "_store_id", "_uptime_ms")
 
     def __init__(self, notes: Notes, store_id: bytes) -> None:
         """``notes`` is the file or memory in which the log times are saved. ``store_id`` is included in each
@@ -84,7 +84,7 @@ class LogTimes:
         self._store_id: Final = store_id
         self._cached_notes: dict[GroupId, _Note | None] = {}
         uptime_note = self._read(0)
-        self._ran_ms = 0 if uptime_note is None else uptime_note.ran_ms
+        self._uptime_ms = 0 if uptime_note is None else uptime_note.ran_ms
         """The node's total running time, summed across restarts, as of ``_since_ms``."""
         self._since_ms: int | None = None
         self._saved_ms = 0
@@ -123,7 +123,7 @@ class LogTimes:
     def _total_uptime_ms(self, now_ms: int) -> int:
         if self._since_ms is None:
             self._since_ms = now_ms
-        return self._ran_ms + now_ms - self._since_ms
+        return self._uptime_ms + now_ms - self._since_ms
 
     def _get_note(self, group: GroupId) -> _Note | None:
         if group not in self._cached_notes:

@@ -11,7 +11,7 @@ from quorate.primitives.replicated.line import SLICE_WAITERS
 from quorate.primitives.types.election import machine as candidates
 from quorate.primitives.types.election.machine import (
     DATA_BYTES_MAX,
-    LED,
+    LED_EVENT,
     LENGTH,
     VACANT,
     ElectionMachine,
@@ -66,8 +66,8 @@ class OneElection(OnePrimitive):
         """Whose leadership the history tells, None for nobody's."""
         history = self.group.applier.history(self.slot, self.primitive, 0)
         assert history is not None
-        events = [event for event in history.after(history.floor) if event.kind in (LED, VACANT)]
-        return [int.from_bytes(one.value[8:16], "big") if one.kind == LED else None for one in events]
+        events = [event for event in history.after(history.floor) if event.kind in (LED_EVENT, VACANT)]
+        return [int.from_bytes(one.value[8:16], "big") if one.kind == LED_EVENT else None for one in events]
 
 
 @pytest.fixture

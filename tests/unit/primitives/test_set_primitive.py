@@ -8,7 +8,7 @@ import pytest
 
 from quorate.primitives.errors import Code, ConfigMismatch, TooLarge
 from quorate.primitives.types.set.handle import Set
-from quorate.primitives.types.set.machine import MANY_MAX, Op, QueryOp, SetMachine
+from quorate.primitives.types.set.machine import BATCH_ELEMENTS_MAX, Op, QueryOp, SetMachine
 from tests.helpers.local_group import Group, Session, create
 from tests.helpers.local_port import LocalPort
 
@@ -59,7 +59,7 @@ async def test_every_method_works(port: LocalPort, pinned: bool) -> None:
 @pytest.mark.parametrize("pinned", [True, False])
 async def test_many_elements_go_in_bounded_commands(port: LocalPort, pinned: bool) -> None:
     of = Set(port, "", "s", pinned=pinned)
-    count = MANY_MAX * 5 + 7
+    count = BATCH_ELEMENTS_MAX * 5 + 7
     assert await of.add_all(range(count)) == count
     assert await of.add_all(range(count + 3)) == 3
     assert await everything(of) == set(range(count + 3))
@@ -154,7 +154,7 @@ def test_a_command_of_too_many_elements_is_refused(op: int) -> None:
     session = Session(group)
     slot, primitive = create(session, "s", SetMachine.TYPE)
     firsts: dict[int, list[Any]] = {Op.ADD_ALL: [0], Op.DISCARD_ALL: [], Op.RETAIN: [b"", b""]}
-    elements = [b"\x02%d" % number for number in range(MANY_MAX + 1)]
+    elements = [b"\x02%d" % number for number in range(BATCH_ELEMENTS_MAX + 1)]
     at = session.send(slot, primitive, 0, SetMachine.TYPE, op, firsts[op] + elements)
     assert session.answers[slot, at].code == Code.TOO_LARGE
 

@@ -7,7 +7,7 @@ import pytest
 from quorate.primitives.errors import Code
 from quorate.primitives.levels import LEVEL_OF_REQUEUE_AT_END
 from quorate.primitives.types.work_queue.machine import INFO, Op, QueryOp
-from quorate.primitives.types.work_queue.machine_tasks import LOST_MAX, TURNS_MAX
+from quorate.primitives.types.work_queue.machine_tasks import LOST_MAX, REQUEUE_AFTER_ATTEMPTS
 from tests.helpers.chance import SEED, TIMES
 from tests.helpers.work_queues import OneWorkQueue
 
@@ -25,7 +25,10 @@ def attempt(one, way):
     return value
 
 
-@pytest.mark.parametrize(("way", "turns"), [("pause", TURNS_MAX), ("limit", TURNS_MAX), ("crash", LOST_MAX)])
+@pytest.mark.parametrize(
+    ("way", "turns"),
+    [("pause", REQUEUE_AFTER_ATTEMPTS), ("limit", REQUEUE_AFTER_ATTEMPTS), ("crash", LOST_MAX)],
+)
 def test_all_tasks_get_a_turn_however_they_fail(way, turns):
     one = OneWorkQueue()
     one.submit(b"a", b"b", b"c")
@@ -42,7 +45,7 @@ def test_a_task_keeps_its_place_without_a_pause_and_below_the_level(way, level):
     one = OneWorkQueue()
     one.group.applier._levels.former = level
     one.submit(b"a", b"b")
-    assert {attempt(one, way) for _ in range(2 * TURNS_MAX)} == {b"a"}
+    assert {attempt(one, way) for _ in range(2 * REQUEUE_AFTER_ATTEMPTS)} == {b"a"}
 
 
 @pytest.mark.parametrize("seed", range(SEED, SEED + 5 * TIMES))
@@ -72,6 +75,10 @@ def test_the_order_is_that_of_a_sorted_list(seed):
             op, *more = {"fail": (Op.FAIL, 10), "complete": (Op.COMPLETE,), "release": (Op.RELEASE,)}[action]
             assert one.do(worker, op, id, token, *more).code == Code.OK
             if action != "complete":
-                places[id] = (last, turn) if action == "fail" and number >= TURNS_MAX and places else (id, 0)
+                places[id] = (
+                    (last, turn)
+                    if action == "fail" and number >= REQUEUE_AFTER_ATTEMPTS and places
+                    else (id, 0)
+                )
         one.pass_time(20)
         assert one.counts() == (len(places), 0, 0, 0)

@@ -154,7 +154,7 @@ def test_every_port_says_that_a_late_denial_is_ambiguous() -> None:
     error = DeniedLate("why")
     assert describe_error(error).items() >= {"kind": "PermissionDenied", "retry": Retry.AMBIGUOUS}.items()
     assert failure_of(error).code == Status.UNAVAILABLE
-    assert next(code for kind, code in exits._CODES if isinstance(error, kind)) == exits.UNKNOWN
+    assert next(code for kind, code in exits._EXIT_CODES if isinstance(error, kind)) == exits.UNKNOWN
 
 
 def test_a_campaign_is_only_a_wait() -> None:

@@ -399,15 +399,15 @@ def lease_info(call: Call, ttl: int | None) -> Any:
     return REFUSED
 
 
-def _execute(held: dict[str, Any], call: Call) -> Any:
+def _execute(state: dict[str, Any], call: Call) -> Any:
     """Executes a call on a key space. The model assumes that no lease and no stored revision expires during
     the history.
 
-    An entry is (encoded key, frozen key and value, lease). ``held`` is the model's state. It also stores a
+    An entry is (encoded key, frozen key and value, lease). ``state`` is the model's state. It also stores a
     snapshot of the entries after each put."""
-    entries, oldest, last = held.get("entries", ()), held.get("oldest", 0), held.get("last", 0)
+    entries, oldest, last = state.get("entries", ()), state.get("oldest", 0), state.get("last", 0)
     match call.op, call.args:
-        case "put_leased", [_, _, lease] if f"lease {lease}" not in held:
+        case "put_leased", [_, _, lease] if f"lease {lease}" not in state:
             return "refused"
         case "put" | "put_leased", [key, value, *leased]:
             new = (
@@ -415,26 +415,26 @@ def _execute(held: dict[str, Any], call: Call) -> Any:
                 freeze([key, value]),
                 require_int(call, [*leased, 0][0], "the lease"),
             )
-            held["entries"] = tuple(sorted([new, *(one for one in entries if one[0] != new[0])]))
-            return _store_at_revision(held, call, "revision", held["entries"])
+            state["entries"] = tuple(sorted([new, *(one for one in entries if one[0] != new[0])]))
+            return _store_at_revision(state, call, "revision", state["entries"])
         case ("listed", []) | ("items", [None]):
             return [json.loads(item) for _, item, _ in entries]
         case "items", [int(at_revision)]:
             if at_revision < oldest:
                 return "compacted"
-            past_entries = held.get(f"revision {at_revision}")
+            past_entries = state.get(f"revision {at_revision}")
             return ANY if past_entries is None else [json.loads(item) for _, item, _ in past_entries]
         case "compact", [int(at_revision)]:
-            held["oldest"] = max(oldest, at_revision)
+            state["oldest"] = max(oldest, at_revision)
             return None
         case "keep_history", [int() | float() | None as seconds]:
-            held["seconds"] = seconds and float(seconds)
+            state["seconds"] = seconds and float(seconds)
             return None
         case "history", _:
             latest = call.result.get("latest") if isinstance(call.result, dict) else None
             latest = max(last, require_int(call, latest, "the latest revision"))
-            return {"oldest": oldest, "latest": latest, "seconds": held.get("seconds")}
-    return _execute_on_leases(held, call)
+            return {"oldest": oldest, "latest": latest, "seconds": state.get("seconds")}
+    return _execute_on_leases(state, call)
 
 
 def _execute_on_leases(state: dict[str, Any], call: Call) -> Any:

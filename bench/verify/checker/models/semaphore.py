@@ -151,7 +151,9 @@ def _available_step(call: Call) -> Step:
     available = call.result["available"] if isinstance(call.result, dict) else call.result
     free = require_int(call, available, "the number of free permits")
     return lambda state: tuple(
-        one for one in _possible_states(state) if max(0, one.limit - one.taken) == free
+        candidate
+        for candidate in _possible_states(state)
+        if max(0, candidate.limit - candidate.taken) == free
     )
 
 

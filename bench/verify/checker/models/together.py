@@ -121,9 +121,9 @@ class TogetherModel(Model):
             call.line: [self._bind_step(one) for one in _parse_steps(call)] for call in calls
         }
         self.initial = (tuple(model.initial for _, model in self._parts.values()), 0)
-        self._note_final_sizes([call for call in calls if call.outcome == "ok"])
+        self._record_final_sizes([call for call in calls if call.outcome == "ok"])
 
-    def _note_final_sizes(self, ok_calls: Sequence[Call]) -> None:
+    def _record_final_sizes(self, ok_calls: Sequence[Call]) -> None:
         """Records the final size of each log. The sizes are known only if the last call is a read that
         returned them, and it began after all other calls had ended."""
         if not ok_calls or ok_calls[-1].op != "read" or ok_calls[-1].read != "linearizable":

@@ -89,7 +89,7 @@ class DatabaseCluster(Hosts[bytes, Any]):
         self._terminated: Final[dict[NodeId, bool]] = {}
         """The processes that were sent SIGTERM. The value says whether to restart the process once it has
         exited."""
-        self._is_compared = False
+        self._has_begun_comparing = False
         trace("world", f"on a database, with {self.settings}, and notes of {ballast_bytes} bytes")
 
     # --- Processes ----------------------------------------------------------------------------------
@@ -136,9 +136,7 @@ class DatabaseCluster(Hosts[bytes, Any]):
             self.ensure_up(node)
 
     def _on_node_started(self, node: NodeId) -> None:
-        self.on_started(
-            node
-        )  # Look the callback up on each call, because it is replaced after ``__init__``.
+        self.on_started(node)  # Look the callback up on each call, because it is replaced after ``__init__``.
 
     def _on_node_stopped(self, node: NodeId) -> None:
         self.on_stopped(node)
@@ -251,8 +249,8 @@ class DatabaseCluster(Hosts[bytes, Any]):
         Since the first call of this method, every cache must have been compared with the writer's store. A
         cache that is newly built from the journal must have been compared too."""
         processes = self.processes.values()
-        if not self._is_compared:
-            self._is_compared = True
+        if not self._has_begun_comparing:
+            self._has_begun_comparing = True
             for process in processes:
                 process.compare_ms = 0
         roles = sorted(one.roles.role for one in processes)

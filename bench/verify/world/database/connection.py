@@ -92,7 +92,7 @@ class SimJournal:
         self._conditions: Final = conditions
         self._owner: Final = owner
         self._patience_ms: Final = patience_ms
-        self._entered: Final = entered
+        self._on_appended: Final = entered
         self._pending_answer = Future()
         self._has_given_up = False
         self.commit: Commit | None = None
@@ -100,7 +100,7 @@ class SimJournal:
 
     def give_up(self) -> None:
         """Fails the statement in progress and all later statements. This simulates the expiry of the deadline
-        that ``Connection.hurry`` sets."""
+        that ``Connection.set_final_deadline`` sets."""
         self._has_given_up = True
         self._pending_answer.resume(error=JournalError("no answer before this process stopped"))
 
@@ -122,7 +122,7 @@ class SimJournal:
 
     def _append(self, record: Record, previous_writer: bytes, timeline: int) -> Commit:
         self._server.append(record, previous_writer, timeline)
-        commit = self._entered(record)
+        commit = self._on_appended(record)
         if self._conditions.stalls:
             raise JournalError("the wait for the replica was cancelled")
         self._server.replicated = record.seq

@@ -255,11 +255,12 @@ class _Reader:
         raise InvariantViolation("a follower looks for another server")
 
 
-def _compare(what: str, cache: Cache, image: Image) -> None:
+def _compare(description: str, cache: Cache, image: Image) -> None:
     for (name, actual), expected in zip(Image(cache).tables.items(), image.tables.values(), strict=True):
         if actual != expected:
             key = min(key for key in actual.keys() | expected.keys() if actual.get(key) != expected.get(key))
             raise InvariantViolation(
-                f"{what} differs from the writer's store: {name} {key.hex()} is {actual.get(key)!r:.200}, "
+                f"{description} differs from the writer's store: {name} {key.hex()} "
+                f"is {actual.get(key)!r:.200}, "
                 f"not {expected.get(key)!r:.200}"
             )

@@ -58,7 +58,7 @@ class ActiveNode:
         self._clock: Final = clock
         self._store: Final = store
         self._in_process: Final = in_process
-        self._requested: Final = requested
+        self._on_sync_requested: Final = requested
         self._round_at: int | None = None
         self._last_round_at = -1
         self._rounds = 0
@@ -106,7 +106,7 @@ class ActiveNode:
 
     def _send(self, effects: Effects) -> None:
         if effects.sync_round is not None:
-            self._requested(effects.sync_round)
+            self._on_sync_requested(effects.sync_round)
         if self.clients is not None:
             for connection, frames in effects.clients.items():
                 self.clients.to_client(connection, frames)

@@ -106,7 +106,7 @@ class SimProcess:
         self._backlog: list[Action] = []
         self._pause = Future()
         """The future for the most recent sleep of the ``roles`` task. Resuming it wakes the task early."""
-        self._tenure: object | None = None
+        self._node_run_token: object | None = None
         """A token that identifies the current run of the node. It is set when the node is asked to start, and
         cleared when the node has stopped."""
         self._store: ShippingStore | None = None
@@ -224,14 +224,14 @@ class SimProcess:
             self._store, self._first_round = store, store.last_round
         self._check_durable(store.last_round)
         self._check_written(Image(store.cache), is_due=True)
-        tenure = self._tenure = object()
+        run_token = self._node_run_token = object()
         self._requested_round = self._image = None
         delay_ms = self._random.randint(0, self._random.choice(STARTS_MS))
-        self.after(delay_ms, partial(self._start_node, tenure, store, cluster))
+        self.after(delay_ms, partial(self._start_node, run_token, store, cluster))
 
-    def _start_node(self, tenure: object, store: ShippingStore, cluster: bytes) -> None:
+    def _start_node(self, run_token: object, store: ShippingStore, cluster: bytes) -> None:
         shared = self._shared
-        if tenure is self._tenure and not self.is_stopping:
+        if run_token is self._node_run_token and not self.is_stopping:
             shared.trace(self._trace_name, "starts the node")
             settings = adapt_engine_settings(shared.engine, cluster)
             self.node = ActiveNode(
@@ -265,7 +265,7 @@ class SimProcess:
         now_ms, ballast_bytes = self._shared.heap.now_ms, self._shared.ballast_bytes
         if self._store is not None and self.node is not None:
             if ballast_bytes and now_ms >= self._ballast_ms:
-                self._store.write_note(BALLAST_AT, bytes([now_ms % 256]) * ballast_bytes)
+                self._store.write_log_times(BALLAST_AT, bytes([now_ms % 256]) * ballast_bytes)
                 self._ballast_ms = now_ms + BALLAST_MS
             if now_ms >= self._image_ms:
                 self._image, self._image_ms = Image(self._store.cache), now_ms + IMAGE_MS
@@ -283,16 +283,16 @@ class SimProcess:
     def confirm_still_active(self, round_number: int) -> None:
         self._check_durable(self._first_round)  # No batch needs to be durable, but the journal must be whole.
         if self.node is not None:
-            self.node.engine.on_proven(round_number)
+            self.node.engine.on_leadership_proven(round_number)
             self.node.wake(0)
 
     async def stop_node(self) -> None:
-        if self.alive and self._tenure is not None:
+        if self.alive and self._node_run_token is not None:
             await self._wait(self._random.randint(0, 20))
             self._end_node()
 
     def _end_node(self) -> None:
-        node, self.node, self._tenure = self.node, None, None
+        node, self.node, self._node_run_token = self.node, None, None
         if node is not None:
             node.alive = False
             self._shared.node_stopped(self.number)

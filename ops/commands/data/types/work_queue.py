@@ -65,7 +65,7 @@ from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, Job, run_holding
 from quorate.primitives.errors import PermissionDenied, ProtocolError, Unavailable
 from quorate.primitives.handles.handle import run_concurrently
 from quorate.primitives.types.work_queue.handle import Task, WorkQueue
-from quorate.primitives.types.work_queue.handle_failures import USUAL_BLOCK_PAUSE, make_retry_policy
+from quorate.primitives.types.work_queue.handle_failures import DEFAULT_BLOCK_PAUSE, make_retry_policy
 from quorate.primitives.wire.together import format_name
 from quorate.router.client.client import Client
 from quorate.shards.frontends.monitoring.dashboard.session_ids import SessionIds
@@ -130,7 +130,7 @@ def run(
     name: str,
     /,
     *command: CommandLine,
-    retry_in: Seconds = USUAL_BLOCK_PAUSE,
+    retry_in: Seconds = DEFAULT_BLOCK_PAUSE,
     retry_max: Seconds | None = None,
     session_timeout: Seconds = SESSION_TIMEOUT_S,
     grace: Seconds = GRACE_S,

@@ -31,7 +31,7 @@ _event_loop_threads: Final[ProcessLocal[set[int]]] = ProcessLocal()
 """The ids of the threads that run a worker's event loop."""
 
 
-def note_event_loop() -> None:
+def register_event_loop_thread() -> None:
     """Records that the calling thread runs a worker's event loop."""
     _event_loop_threads.setdefault(set()).add(threading.get_ident())
 

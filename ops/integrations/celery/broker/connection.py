@@ -31,7 +31,7 @@ from quorate.ops.integrations.celery.broker.topology import (
 )
 from quorate.ops.integrations.chores import Chore
 from quorate.ops.integrations.clients import is_replaced
-from quorate.ops.integrations.outages import Outage, call_later
+from quorate.ops.integrations.outages import OutageDetector, call_later
 from quorate.ops.integrations.parts import parts_of
 from quorate.primitives.errors import ClientClosed
 from quorate.primitives.handles.handle import LeaseState
@@ -65,7 +65,7 @@ class ConnectionState:
     """The state that the channels of one kombu connection share. A connection has no socket of its own: it
     uses the process's Quorate client."""
 
-    def __init__(self, client: Any, cluster: Client, options: Options, outage: Outage) -> None:
+    def __init__(self, client: Any, cluster: Client, options: Options, outage: OutageDetector) -> None:
         self.client: Final = client
         """The ``kombu.Connection``. kombu looks for it under this name."""
         self.cluster: Final = cluster

@@ -168,7 +168,9 @@ class DelayedTaskIndex:
             candidates = (
                 tasks.tasks(timeout=timeout) if None in numbers else call_for_each(tasks.get, zip(numbers))
             )
-            matching_tasks = [task for task in candidates if task and _is_among(task.value, wanted_ids)]
+            matching_tasks = [
+                task for task in candidates if task and _is_task_to_revoke(task.value, wanted_ids)
+            ]
             removed = call_for_each(tasks.remove, [(task.id,) for task in matching_tasks])
             yield queue, [task.value for task in compress(matching_tasks, removed)]
             self._remove_keys(
@@ -195,7 +197,7 @@ class DelayedTaskIndex:
         call_each(self._client, CONCURRENT_CALLS, self._map.remove, zip(keys), timeout=timeout)
 
 
-def _is_among(value: Any, ids: set[str]) -> bool:
+def _is_task_to_revoke(value: Any, ids: set[str]) -> bool:
     headers = headers_of(value)
     return str(headers.get("id")) in ids and _REVOKED_HEADER not in headers
 
@@ -222,7 +224,7 @@ def make_revoked_copy(value: Mapping[str, Any]) -> Envelope:
     return Envelope({**value, "head": dumps(head)}, head["headers"], priority=0, due_in=0, delay=0, ttl=None)
 
 
-def note_if_revoked(headers: dict[str, Any]) -> None:
+def record_if_revoked(headers: dict[str, Any]) -> None:
     """If the headers carry the mark that :func:`make_revoked_copy` sets, adds the task to the Celery worker's
     set of revoked tasks."""
     if _REVOKED_HEADER in headers and (state := sys.modules.get("celery.worker.state")) is not None:

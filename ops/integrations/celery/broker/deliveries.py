@@ -23,7 +23,7 @@ from amqp.exceptions import PreconditionFailed
 from kombu.message import Message
 
 from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable, logger
-from quorate.ops.integrations.celery.broker.delayed import note_if_revoked
+from quorate.ops.integrations.celery.broker.delayed import record_if_revoked
 from quorate.ops.integrations.celery.broker.envelopes import decode_message, reference_in, restore_value
 from quorate.ops.integrations.celery.broker.inbox import Inbox
 from quorate.ops.integrations.celery.broker.local_queues import LocalDelivery, LocalQueue
@@ -210,7 +210,7 @@ class Deliveries:
         if not reference and self._move_to_end_if_stuck(tag, entry[0]):
             return None
         fields["delivery_info"]["redelivered"] = entry[0].is_redelivered
-        note_if_revoked(fields["headers"])
+        record_if_revoked(fields["headers"])
         if no_ack:
             self.finish(tag, ACKNOWLEDGE)
         return Message(channel=self._channel, delivery_tag=tag, **fields)

@@ -93,7 +93,7 @@ class LocalQueue:
         self._inbox: Final = inbox
         self._ttl: Final = ttl
         self._max_length: Final = LENGTH_MAX if length is None else length
-        self._is_overflow_known = length is not None
+        self._skips_overflow_warning = length is not None
         """Whether to skip the warning that a full queue drops messages. True if the user has set
         ``x-max-length``, or if the warning was already logged."""
         self._by_priority: Final[dict[int, deque[LocalDelivery]]] = {}
@@ -119,8 +119,8 @@ class LocalQueue:
         self._by_priority.setdefault(entry["priority"], deque()).append(delivery)
         if len(self) > self._max_length:
             self._pop(min(self._by_priority))
-            if not self._is_overflow_known:
-                self._is_overflow_known = True
+            if not self._skips_overflow_warning:
+                self._skips_overflow_warning = True
                 logger.warning(
                     "the queue %r has %d messages and drops its oldest", self.name, self._max_length
                 )

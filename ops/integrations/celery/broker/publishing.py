@@ -95,7 +95,7 @@ class Publisher:
         if route.to_log:
             value = envelope.value
             if envelope.is_large:
-                reference = self._parts.put_briefly(
+                reference = self._parts.put_expiring(
                     envelope.join_head_and_body(), LOCAL_PARTS_TTL_SECONDS, timeout=timeout
                 )
                 value = envelope.make_stub(reference)

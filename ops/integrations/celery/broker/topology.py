@@ -28,7 +28,7 @@ from amqp.exceptions import NotFound, PreconditionFailed
 from quorate.ops.integrations.celery.broker.calls import logger
 from quorate.ops.integrations.celery.broker.options import Options
 from quorate.ops.integrations.chores import Chore
-from quorate.ops.integrations.outages import Outage, outage_of, retry_in_background
+from quorate.ops.integrations.outages import OutageDetector, outage_of, retry_in_background
 from quorate.primitives.errors import PermissionDenied
 from quorate.primitives.process_local import ProcessLocal
 from quorate.primitives.wire.together import make_full_name, split_name
@@ -78,9 +78,9 @@ def is_for_commands(exchange: str) -> bool:
     return exchange.endswith(".pidbox") and not exchange.startswith("reply.")
 
 
-def broker_outage(client: Client, options: Options) -> Outage:
-    """Returns the client's :class:`Outage` tracker. It probes the cluster by reading the topology map, which
-    every user of the broker may read."""
+def broker_outage(client: Client, options: Options) -> OutageDetector:
+    """Returns the client's :class:`OutageDetector` tracker. It probes the cluster by reading the topology
+    map, which every user of the broker may read."""
     return outage_of(client, f"{options.prefix}topology")
 
 

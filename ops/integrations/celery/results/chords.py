@@ -145,7 +145,7 @@ class Chords:
         task_key = self._task_key
         return [partial(copy_key, key, run), partial(ignored_key, key), task_key, partial(forgotten_key, key)]
 
-    def keep_copy(self, key: str, task_id: str, store: Callable[[str], object]) -> None:
+    def save_result_copy(self, key: str, task_id: str, store: Callable[[str], object]) -> None:
         """Saves the chord's private copy of a task's result, by calling ``store`` with the :func:`copy_key`.
         Keeps no copy if the task was already counted. Call :meth:`count` afterwards."""
         # We learn whether the task has run before only by counting it, but the copy must be stored before the

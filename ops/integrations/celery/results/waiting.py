@@ -23,7 +23,7 @@ KeyValues = list[tuple[str, Any]]
 """A list of (key, value) pairs."""
 
 
-class KeyFollower:
+class KeyWatcher:
     """Reports the values of keys until the caller marks each key as finished, with :meth:`mark_finished`.
 
     It reads all keys once. Then it watches up to ``window`` unfinished keys at a time. As those keys finish,

@@ -322,7 +322,7 @@ class Search:
         remedy = "keep what must last in a quorate.StateTable"
         shared_containers = frozenset(_containers(self.tree.body))
         if isinstance(root, ast.ClassDef) and self._is_machine(root):
-            body = [node for _, kind in self._lineage(root) for node in kind.body]
+            body = [node for _, class_node in self._lineage(root) for node in class_node.body]
             tables = frozenset(f"self.{name}" for name in _containers(body, frozenset(("StateTable",))))
             constants = {name_of(one) for node in body for one in _targets(node)}
             assignments = (one for one in ast.walk(root) if not _updates_table(one, tables))

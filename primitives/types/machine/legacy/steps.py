@@ -12,7 +12,7 @@ from contextvars import ContextVar
 from typing import Any, Final
 
 from quorate.primitives.levels import LEVEL_OF_ANY_PYTHON, LEVEL_OF_EFFECTS
-from quorate.primitives.replicated.interruption import RUNNING
+from quorate.primitives.replicated.interruption import RUNNING_CALL
 from quorate.primitives.types.machine.legacy.numbers import check_power, guarded, searched
 from quorate.primitives.types.machine.legacy.sets import each_settled, formatted, ordered, settled, shown
 from quorate.primitives.types.machine.legacy.sizes import (
@@ -90,7 +90,7 @@ def step() -> None:
     steps = _current.get()
     if steps is None:
         return
-    call = RUNNING.get()
+    call = RUNNING_CALL.get()
     if call is not None:
         call.check()
     steps.left -= 1

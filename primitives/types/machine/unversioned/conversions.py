@@ -63,7 +63,7 @@ class _Conversion:
             return False
         sources = sources_of(kind)
         other_members = [
-            one for base in kind.__mro__ for name, one in vars(base).items() if name != "upgraded"
+            member for base in kind.__mro__ for name, member in vars(base).items() if name != "upgraded"
         ]
         trees = (definition(one, sources) for one in other_members if inspect.isfunction(one))
         used = {getattr(node, "attr", "") for tree in trees if tree for node in ast.walk(tree)} | {"after"}

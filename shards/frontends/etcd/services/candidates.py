@@ -25,7 +25,7 @@ from quorate.shards.frontends.etcd.wire.translation import encode_entry
 from quorate.shards.frontends.grpc.methods import UNREAD_BYTES_MAX, Exchange
 
 
-def range_under(name: bytes) -> tuple[bytes, bytes]:
+def prefix_range(name: bytes) -> tuple[bytes, bytes]:
     """Returns the start and end of the key range with the prefix ``name/``."""
     return name + b"/", name + b"0"  # "0" is the byte after "/".
 
@@ -39,7 +39,7 @@ class _Candidates(Subscriber):
     """A cached copy of the candidates of a lock or an election: the entries under its name, oldest first."""
 
     def __init__(self, name: bytes, feed: Feed) -> None:
-        super().__init__(*range_under(name), 0)
+        super().__init__(*prefix_range(name), 0)
         self._feed: Final = feed
         self._entries: OrderedDict[bytes, EtcdEntry] = OrderedDict()
         self._revision = 0

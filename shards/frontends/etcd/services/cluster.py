@@ -120,13 +120,13 @@ class Cluster:
             raise refusal(Refusal.FUTURE)
         checksum = crc32(max(0, revision).to_bytes(8, "big"))
 
-        def add(entries: tuple[EtcdEntry, ...]) -> None:
+        def add_to_checksum(entries: tuple[EtcdEntry, ...]) -> None:
             nonlocal checksum
             checksum = crc32(b"".join(map(encode_entry, entries)), checksum)
 
         if revision > 0:  # As in etcd, a negative revision has no keys.
             everything = EtcdRange(b"\x00", b"\x00", revision)
-            await space.scan(everything, add, is_local=is_local, is_kept=not request.revision)
+            await space.scan(everything, add_to_checksum, is_local=is_local, is_kept=not request.revision)
         return {
             "header": space.header(state.revision),
             "hash": checksum,

@@ -28,7 +28,7 @@ from quorate.primitives.types.etcd.wire import (
     EtcdTransaction,
 )
 from quorate.shards.frontends.etcd.services import leases
-from quorate.shards.frontends.etcd.services.candidates import Observer, WaitQueues, created_at, range_under
+from quorate.shards.frontends.etcd.services.candidates import Observer, WaitQueues, created_at, prefix_range
 from quorate.shards.frontends.etcd.space import KeySpace
 from quorate.shards.frontends.etcd.watching.feed import retry_read
 from quorate.shards.frontends.etcd.wire.messages import CLASSES, Fields, Message, decode
@@ -78,12 +78,12 @@ class Queues:
     """Serves etcd's Lock and Election methods for one key space. Each caller queues by putting a key of its
     own."""
 
-    def __init__(self, space: KeySpace, lines: WaitQueues, random: Random) -> None:
+    def __init__(self, space: KeySpace, wait_queues: WaitQueues, random: Random) -> None:
         self._space: Final = space
-        self._lines: Final = lines
+        self._lines: Final = wait_queues
         self._random: Final = random
         self._entering: Final = trio.Semaphore(KEYS_MAX)
-        self._given_up: Final[OrderedDict[bytes, int]] = OrderedDict()
+        self._abandoned_keys: Final[OrderedDict[bytes, int]] = OrderedDict()
         """The keys of callers that gave up waiting, which are to be removed. Maps each key to the revision at
         which it was put."""
         self._removing: Final = trio.Lock()
@@ -112,7 +112,7 @@ class Queues:
                     return _QueueEntry(key, lease, revision, revision)
                 created: int = outcome.results[1].entries[0].create_revision
                 earlier_keys = EtcdRange(
-                    *range_under(name), limit=1, flags=EtcdFlag.KEYS_ONLY, max_create=created - 1
+                    *prefix_range(name), limit=1, flags=EtcdFlag.KEYS_ONLY, max_create=created - 1
                 )
                 ahead = (await self._space.range(earlier_keys)).page.entries
         return _QueueEntry(key, lease, created, revision, had_lock=not ahead)
@@ -123,11 +123,11 @@ class Queues:
         try:
             yield
         except (trio.Cancelled, Failure):
-            if not place.had_lock and place.put > self._given_up.get(place.key, 0):
-                self._given_up[place.key] = place.put
+            if not place.had_lock and place.put > self._abandoned_keys.get(place.key, 0):
+                self._abandoned_keys[place.key] = place.put
                 with trio.CancelScope(shield=True):
                     async with self._removing:
-                        while place.key in self._given_up:
+                        while place.key in self._abandoned_keys:
                             await self._remove_abandoned_keys()
             raise
 
@@ -136,15 +136,15 @@ class Queues:
         rights, since a caller may have lost its rights."""
         steps: list[EtcdTransaction] = []
         size = 0
-        while self._given_up and len(steps) < KEYS_MAX and size < KEY_BYTES_MAX:
-            key, put_revision = self._given_up.popitem(last=False)
+        while self._abandoned_keys and len(steps) < KEYS_MAX and size < KEY_BYTES_MAX:
+            key, put_revision = self._abandoned_keys.popitem(last=False)
             steps.append(_delete_if(EtcdCheck(key, EtcdTarget.MOD, EtcdRelation.EQUAL, put_revision)))
             size += len(key)
         with trio.move_on_after(WITHDRAW_S) as limit:
             await retry_read(partial(self._space.keeper.transact, EtcdTransaction(then=tuple(steps))))
         if limit.cancelled_caught:
-            count = len(steps) + len(self._given_up)
-            self._given_up.clear()
+            count = len(steps) + len(self._abandoned_keys)
+            self._abandoned_keys.clear()
             log.warning("keys of etcd's clients that gave up a lock stay until their leases end", keys=count)
 
     async def _wait_for_turn(self, name: bytes, place: _QueueEntry) -> int:
@@ -200,7 +200,7 @@ class Queues:
         return {"header": self._space.header(revision)}
 
     async def leader(self, request: Message) -> Fields:
-        result = await self._space.range(EtcdRange(*range_under(request.name)))
+        result = await self._space.range(EtcdRange(*prefix_range(request.name)))
         if not result.page.entries:
             raise Failure(Status.UNKNOWN, NO_LEADER)
         entry = min(result.page.entries, key=created_at)

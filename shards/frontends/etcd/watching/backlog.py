@@ -44,7 +44,7 @@ class Backlog:
         self._nursery: Final = nursery
         self._steps: Final[deque[Callable[[], Awaitable[None]]]] = deque()
         """The queued send operations. The first one is running."""
-        self._loads: Final[OrderedDict[SharedMemory, int]] = OrderedDict()
+        self._held_revisions: Final[OrderedDict[SharedMemory, int]] = OrderedDict()
         """For each revision whose events are held in memory: the number of queued send operations that need
         these events. The first revision is currently being sent."""
         self._bytes = 0
@@ -77,8 +77,8 @@ class Backlog:
 
     def close(self) -> None:
         """Drops all queued responses. Call it only after the nursery has exited."""
-        for load in list(self._loads):
-            self._release(load)
+        for memory in list(self._held_revisions):
+            self._release(memory)
         self._steps.clear()
 
     # --- Answers without events -----------------------------------------------------------------------
@@ -113,37 +113,37 @@ class Backlog:
             if piece:
                 self._exchange.send(encode_events(self._header(batch.revision), watch, (piece,)))
             return True
-        load = batch.load
-        if load not in self._loads:
+        memory = batch.load
+        if memory not in self._held_revisions:
             if self._is_full():
                 return False
-            self._hold(load)
-        self._loads[load] += 1
+            self._hold(memory)
+        self._held_revisions[memory] += 1
         self._bytes += _ENTRY_BYTES
         self.enqueue(partial(self._send_events, batch, watch, wanted, is_divided))
         return True
 
     def _is_full(self) -> bool:
-        waiting_bytes = self._bytes - (next(iter(self._loads)).size if self._loads else 0)
+        waiting_bytes = self._bytes - (next(iter(self._held_revisions)).size if self._held_revisions else 0)
         is_scarce = self._usage.backlog_bytes >= ALL_BYTES_MAX
         return waiting_bytes >= (BACKLOG_BYTES_MIN if is_scarce else BACKLOG_BYTES_MAX)
 
-    def _hold(self, load: SharedMemory) -> None:
-        self._loads[load] = 0
-        self._bytes += load.size
-        if not load.holders:
-            self._usage.backlog_bytes += load.size
-        load.holders += 1
+    def _hold(self, memory: SharedMemory) -> None:
+        self._held_revisions[memory] = 0
+        self._bytes += memory.size
+        if not memory.holders:
+            self._usage.backlog_bytes += memory.size
+        memory.holders += 1
 
-    def _release(self, load: SharedMemory) -> None:
-        del self._loads[load]
-        self._bytes -= load.size
-        load.holders -= 1
-        if not load.holders:
-            self._usage.backlog_bytes -= load.size
+    def _release(self, memory: SharedMemory) -> None:
+        del self._held_revisions[memory]
+        self._bytes -= memory.size
+        memory.holders -= 1
+        if not memory.holders:
+            self._usage.backlog_bytes -= memory.size
 
     async def _send_events(self, batch: Batch, watch: int, wanted: int, is_divided: bool) -> None:
-        load, header = batch.load, self._header(batch.revision)
+        memory, header = batch.load, self._header(batch.revision)
         pieces: list[bytes] = []
         index = size = 0
         while index < len(batch.changes):
@@ -161,6 +161,6 @@ class Backlog:
             await self._wait_writable(size)
             self._exchange.send(encode_events(header, watch, pieces))
         self._bytes -= _ENTRY_BYTES
-        self._loads[load] -= 1
-        if not self._loads[load]:
-            self._release(load)
+        self._held_revisions[memory] -= 1
+        if not self._held_revisions[memory]:
+            self._release(memory)

@@ -114,9 +114,9 @@ class Batch:
 
     __slots__ = ("_pieces", "changes", "load", "revision", "size")
 
-    def __init__(self, revision: int, load: SharedMemory) -> None:
+    def __init__(self, revision: int, memory: SharedMemory) -> None:
         self.revision: Final = revision
-        self.load: Final = load
+        self.load: Final = memory
         self.changes: Final[list[Change]] = []
         self.size = 0
         self._pieces: Final[dict[int, tuple[bytes, int]]] = {}

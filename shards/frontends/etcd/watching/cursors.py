@@ -78,13 +78,13 @@ class Cursor:
         number, spend = revision.number, self._slices.spend
         self.started_revision = max(self.started_revision, number)
         batches: dict[Span, Batch] = {}
-        load, earlier = SharedMemory(), EarlierSteps()
+        memory, earlier = SharedMemory(), EarlierSteps()
         for part in revision.parts:
             if isinstance(part, Change):
                 earlier.record_change(part.entry.key, None if part.is_removed else part.entry)
-                await self._add_to_batches(part, batches, load)
+                await self._add_to_batches(part, batches, memory)
             else:
-                await self._add_removed_range(revision, part, earlier, space, batches=batches, load=load)
+                await self._add_removed_range(revision, part, earlier, space, batches=batches, load=memory)
         for span, batch in batches.items():
             steps = 1 + min(batch.size, PIECE_BYTES) // STEP_BYTES
             for subscriber in list(span.subscribers):
@@ -97,19 +97,19 @@ class Cursor:
                     self.remove(subscriber)
         self.delivered_revision = number
 
-    async def _add_to_batches(self, change: Change, batches: dict[Span, Batch], load: SharedMemory) -> None:
+    async def _add_to_batches(self, change: Change, batches: dict[Span, Batch], memory: SharedMemory) -> None:
         """Adds a change to the batch of each watched key range (span) that contains its key."""
         await self._slices.spend()
         spans = self._spans.find_containing(change.entry.key)
         if not spans:
             return
         size = size_of(change)
-        load.size += size
+        memory.size += size
         for span in spans:
             await self._slices.spend()
             batch = batches.get(span)
             if batch is None:
-                batch = batches[span] = Batch(change.entry.mod_revision, load)
+                batch = batches[span] = Batch(change.entry.mod_revision, memory)
             batch.changes.append(change)
             batch.size += size
 

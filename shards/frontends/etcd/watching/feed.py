@@ -107,7 +107,7 @@ class Feed:
         self.source: Final = source
         self.usage: Final = usage
         self.slices: Final = WorkBudget()
-        self.inner_watches = 0
+        self.internal_watches = 0
         """The number of watches that the feed itself has open at the cluster."""
         self._has_leader: Final = has_leader
         self._live: Final = Cursor(self.slices)
@@ -265,7 +265,7 @@ class Feed:
         """Opens a watch at the cursor's position, and delivers its revisions until ``is_over`` returns True.
         Raises Failure and QuorateError."""
         async with self.source.events(cursor.delivered_revision) as events:
-            self.inner_watches += 1
+            self.internal_watches += 1
             try:
                 while not is_over():
                     revision = Revision()
@@ -285,7 +285,7 @@ class Feed:
                     else:
                         await cursor.deliver(revision, self.space)
             finally:
-                self.inner_watches -= 1
+                self.internal_watches -= 1
 
     async def _deliver_live(self, revision: Revision) -> None:
         """Delivers a new revision to the up-to-date subscribers, and keeps it in memory for replays."""

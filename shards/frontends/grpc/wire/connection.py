@@ -288,6 +288,7 @@ class Http2Connection:
 
     __slots__ = (
         "_block",
+        "_blocked_calls",
         "_budget_refilled_s",
         "_cache_version",
         "_calls",
@@ -311,12 +312,11 @@ class Http2Connection:
         "_queued_large",
         "_ready_bytes",
         "_requests",
+        "_sending_calls",
         "_stream_window",
         "_streams_max",
         "_strikes",
-        "_stuck",
         "_unsent_bytes",
-        "_waiting",
         "_window",
         "inflated_bytes_max",
         "is_greeted",
@@ -387,9 +387,9 @@ class Http2Connection:
         """The connection's send window: how many bytes may still be sent over all calls."""
         self._stream_window = STREAM_WINDOW_BYTES
         """The initial send window of each stream, as set by the client."""
-        self._waiting: Final[OrderedDict[int, Call]] = OrderedDict()
+        self._sending_calls: Final[OrderedDict[int, Call]] = OrderedDict()
         """Calls with something to send, which take turns."""
-        self._stuck: Final[dict[int, Call]] = {}
+        self._blocked_calls: Final[dict[int, Call]] = {}
         """The calls that cannot send because their stream's window is used up."""
         self.needing_leader: Final[list[Call]] = []
         """New gRPC calls with the metadata ``hasleader``. The connection's owner handles them and clears the
@@ -423,7 +423,10 @@ class Http2Connection:
     def congested_bytes(self) -> int:
         """The number of unsent bytes if the connection is congested, and otherwise 0. It is congested if many
         calls together have too much unsent data."""
-        if self._unsent_bytes > CONGESTED_BYTES and len(self._waiting) + len(self._stuck) > CONGESTED_CALLS:
+        if (
+            self._unsent_bytes > CONGESTED_BYTES
+            and len(self._sending_calls) + len(self._blocked_calls) > CONGESTED_CALLS
+        ):
             return self._unsent_bytes
         return 0
 
@@ -496,8 +499,8 @@ class Http2Connection:
     def _fail_connection(self, code: int, text: str) -> Broken:
         """Queues a GOAWAY that tells the client why the connection ends, and returns the exception to raise.
         No DATA frames are sent after the GOAWAY."""
-        self._waiting.clear()
-        self._stuck.clear()
+        self._sending_calls.clear()
+        self._blocked_calls.clear()
         last = self._last_stream if self._goaway_stream < 0 else self._goaway_stream
         self._put(encode_frame(GOAWAY, 0, 0, struct.pack(">II", last, code) + text.encode()))
         return Broken(text)
@@ -587,7 +590,7 @@ class Http2Connection:
     def _on_settings(self, payload: bytes) -> None:
         if len(payload) % 6:
             raise self._fail_connection(FRAME_SIZE_ERROR, "settings have a wrong length")
-        self._charge_overhead(1 + len(self._stuck))
+        self._charge_overhead(1 + len(self._blocked_calls))
         for offset in range(0, len(payload), 6):
             name = int.from_bytes(payload[offset : offset + 2], "big")
             value = int.from_bytes(payload[offset + 2 : offset + 6], "big")
@@ -602,8 +605,8 @@ class Http2Connection:
             ):
                 raise self._fail_connection(PROTOCOL_ERROR, "a setting has a wrong value")
         self._put(encode_frame(SETTINGS, ACK, 0, b""))
-        self._waiting.update(self._stuck)
-        self._stuck.clear()
+        self._sending_calls.update(self._blocked_calls)
+        self._blocked_calls.clear()
 
     def _on_window_update(self, stream: int, increment: int, events: list[Event]) -> None:
         if not stream:
@@ -618,8 +621,8 @@ class Http2Connection:
         call.window_used -= increment
         if not increment or self._stream_window - call.window_used > WINDOW_BYTES_MAX:
             self._drop(call, FLOW_CONTROL_ERROR if increment else PROTOCOL_ERROR, events)
-        elif self._stuck and self._stuck.pop(stream, None) is not None:
-            self._waiting[stream] = call
+        elif self._blocked_calls and self._blocked_calls.pop(stream, None) is not None:
+            self._sending_calls[stream] = call
 
     # --- Headers ---
 
@@ -712,8 +715,8 @@ class Http2Connection:
         request = Request(self._decode(block))
         # A short block can decode to a long header list, so do not cache the headers of an unauthenticated
         # client.
-        may_remember = len(block) <= _CACHED_BLOCK_BYTES_MAX and self.inflated_bytes_max >= MESSAGE_BYTES_MAX
-        if may_remember and changes == self._decoder.changes:
+        may_cache = len(block) <= _CACHED_BLOCK_BYTES_MAX and self.inflated_bytes_max >= MESSAGE_BYTES_MAX
+        if may_cache and changes == self._decoder.changes:
             if self._cache_version != changes or len(self._requests) >= _CACHED_REQUESTS_MAX:
                 self._requests.clear()
                 self._cache_version = changes
@@ -791,7 +794,7 @@ class Http2Connection:
                 return
         if not request.is_grpc:
             events.append((call, payload, call.has_ended))
-            self._widen_for_body(call)
+            self._grant_body_window(call)
             return
         if call.partial is None:
             call.partial = bytearray()
@@ -827,7 +830,7 @@ class Http2Connection:
                 return
             del partial[:offset]
             if len(partial) >= PREFIX_BYTES:
-                self._widen(call, PREFIX_BYTES + length - len(partial))
+                self._grant_window(call, PREFIX_BYTES + length - len(partial))
             return
         call.partial = None
         call.missing = 0
@@ -906,9 +909,9 @@ class Http2Connection:
             call.credit += room
             self._send_window_update(call.stream, room)
         elif not call.request.is_grpc:
-            self._widen_for_body(call)
+            self._grant_body_window(call)
 
-    def _widen_for_body(self, call: Call) -> None:
+    def _grant_body_window(self, call: Call) -> None:
         """Grants more flow-control window to a non-gRPC request. The service may need to buffer more than one
         window of the body before it can consume any."""
         if call.has_ended or call.credit >= STREAM_WINDOW_BYTES // 4 or call.held > BODY_BYTES_MAX:
@@ -916,9 +919,9 @@ class Http2Connection:
             return
         wanted = BODY_BYTES_MAX + STREAM_WINDOW_BYTES - call.held
         announced = call.request.body_bytes
-        self._widen(call, wanted if announced < 0 else min(wanted, announced - call.received))
+        self._grant_window(call, wanted if announced < 0 else min(wanted, announced - call.received))
 
-    def _widen(self, call: Call, missing: int) -> None:
+    def _grant_window(self, call: Call, missing: int) -> None:
         """Grants the client enough flow-control window for the ``missing`` bytes of a message, even if the
         message is larger than the normal window."""
         call.missing = missing
@@ -940,7 +943,7 @@ class Http2Connection:
         call.large_bytes = 0
         while self._queued_large and self._large_bytes < LARGE_BYTES_MAX:
             _, next_call = self._queued_large.popitem(last=False)
-            self._widen(next_call, next_call.missing)
+            self._grant_window(next_call, next_call.missing)
 
     def _send_window_update(self, stream: int, increment: int) -> None:
         self._put(encode_frame(WINDOW_UPDATE, 0, stream, increment.to_bytes(4, "big")))
@@ -971,8 +974,8 @@ class Http2Connection:
             self._unsent_bytes -= call.unsent_bytes
             call.unsent_bytes = 0
             call.unsent.clear()
-            self._waiting.pop(call.stream, None)
-            self._stuck.pop(call.stream, None)
+            self._sending_calls.pop(call.stream, None)
+            self._blocked_calls.pop(call.stream, None)
         if self._queued_large:
             self._queued_large.pop(call.stream, None)
         if self._deferred:
@@ -1001,7 +1004,7 @@ class Http2Connection:
 
     def take(self) -> bytes:
         """Returns the next bytes to send. There may be more, so call this again until it returns no bytes."""
-        if self._waiting:
+        if self._sending_calls:
             self._send_waiting()
         if not self._out:
             return b""
@@ -1105,21 +1108,21 @@ class Http2Connection:
         if not data:
             return
         if not call.unsent_bytes:
-            self._waiting[call.stream] = call
+            self._sending_calls[call.stream] = call
         call.unsent.append(data)
         call.unsent_bytes += len(data)
         self._unsent_bytes += len(data)
 
     def _send_waiting(self) -> None:
         """Lets calls take turns to send a frame, as far as the client's windows allow."""
-        while self._waiting and self._window > 0 and self._ready_bytes < READY_BYTES:
-            stream, call = self._waiting.popitem(last=False)
+        while self._sending_calls and self._window > 0 and self._ready_bytes < READY_BYTES:
+            stream, call = self._sending_calls.popitem(last=False)
             if self._stream_window - call.window_used <= 0:
-                self._stuck[stream] = call
+                self._blocked_calls[stream] = call
                 continue
             self._send_part(call)
             if call.unsent_bytes:
-                self._waiting[stream] = call
+                self._sending_calls[stream] = call
                 continue
             if call.status >= 0:
                 self._close(call)

@@ -63,7 +63,7 @@ def find_cycles(contended: Sequence[ClaimedPartition]) -> list[list[str]]:
     for first in sorted(waits_for):
         if first not in done:
             _collect_cycles(first, waits_for, done, cycles)
-    return [list(circle) for circle in cycles]
+    return [list(cycle) for cycle in cycles]
 
 
 def _collect_cycles(

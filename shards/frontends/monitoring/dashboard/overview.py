@@ -109,7 +109,7 @@ class Overview:
         if database is not None:
             nodes, self._local_name = apply_process_name(nodes, database), database["name"]
         elapsed_s = now_s - self._previous_poll_s
-        page = build_frame(
+        frame = build_frame(
             nodes, statuses, self._previous_statuses if elapsed_s < RATE_INTERVAL_S_MAX else None, elapsed_s
         )
         self._previous_statuses, self._previous_poll_s = statuses, now_s
@@ -121,7 +121,7 @@ class Overview:
         levels = collect_feature_levels(nodes, statuses)
         older, links = find_older_nodes(levels), collect_links(statuses)
         node_rows = []
-        for row in page["nodes"]:
+        for row in frame["nodes"]:
             node = row["node"]
             if node in older and node in connected:
                 row["up"] = True  # An older release may not know the request `observe`.
@@ -133,7 +133,7 @@ class Overview:
         if database is not None:
             levels = process_levels(database)
         waiting = {group: calls for answer in answers.values() for group, calls in answer["waiting"]}
-        groups = {row["group"]: {**row, "waiting": waiting.get(row["group"], 0)} for row in page["groups"]}
+        groups = {row["group"]: {**row, "waiting": waiting.get(row["group"], 0)} for row in frame["groups"]}
         self.led = check_leaders(statuses, connected, replicas)
         leaderless = [group for group, is_led in self.led.items() if not is_led]
         self.progress.take(now_s, {node: answer["status"] for node, answer in new_answers.items()})
@@ -157,7 +157,7 @@ class Overview:
         self.health = collect_findings(
             self._local_name,
             node_rows,
-            groups=page["groups"],
+            groups=frame["groups"],
             leaderless=leaderless,
             cluster=cluster,
             circles=len(deadlocks),
@@ -166,12 +166,12 @@ class Overview:
             database=database,
             copies=copies,
         )
-        self.awaited = explain_wait(self.health, node_rows, page["groups"], cluster, copies)
+        self.awaited = explain_wait(self.health, node_rows, frame["groups"], cluster, copies)
         moved = collect_move_progress(node_rows)
         self.sections = {
             "own": self._local_name,
             "cluster": {
-                "id": page["cluster"],
+                "id": frame["cluster"],
                 "answers": cluster is not None,
                 "level": level,
                 "paused": cluster is not None and cluster["paused"],

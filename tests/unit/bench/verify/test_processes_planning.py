@@ -13,27 +13,27 @@ from quorate.bench.verify.processes.faults import REGISTRY
 from quorate.bench.verify.processes.gap import Trial, _analyse
 from quorate.bench.verify.processes.network import CannotRun
 from quorate.bench.verify.processes.pictures import gaps_of
-from quorate.bench.verify.processes.planning import LOADED, plans
+from quorate.bench.verify.processes.planning import FAULT_NAMES, generate_plans
 from quorate.bench.verify.processes.report import Run, page
 from quorate.bench.verify.processes.runner import InjectedFault, Outcome, judge_afterwards
 
 pytestmark = pytest.mark.long("laboratory")
-ALL = [REGISTRY[name] for name in LOADED]
+ALL = [REGISTRY[name] for name in FAULT_NAMES]
 
 
 def test_faults_take_turns_in_an_order_that_the_seed_decides() -> None:
-    episodes = list(islice(plans(7, [3, 5], ALL, ["map"]), 40))
+    episodes = list(islice(generate_plans(7, [3, 5], ALL, ["map"]), 40))
     times = {kind.NAME: sum(plan.faults.count(kind) for plan in episodes) for kind in ALL}
     assert min(times.values()) >= max(times.values()) / 3 > 1, times
     assert [plan.nodes for plan in episodes[:4]] == [3, 5, 3, 5]
     assert [plan.faults for plan in episodes] == [
-        plan.faults for plan in islice(plans(7, [3, 5], ALL, ["map"]), 40)
+        plan.faults for plan in islice(generate_plans(7, [3, 5], ALL, ["map"]), 40)
     ]
-    assert episodes[0].faults != next(plans(8, [3, 5], ALL, ["map"])).faults
+    assert episodes[0].faults != next(generate_plans(8, [3, 5], ALL, ["map"])).faults
 
 
 def test_faults_of_one_episode_are_compatible() -> None:
-    for plan in islice(plans(3, [3], ALL, ["map"]), 200):
+    for plan in islice(generate_plans(3, [3], ALL, ["map"]), 200):
         assert len({kind.STORE for kind in plan.faults} - {None}) <= 1
         assert [kind.IS_LAST for kind in plan.faults[:-1]] == [False] * (len(plan.faults) - 1)
 

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.clients.deduplication import DeduplicationTable, Target, decode_dedup
+from quorate.primitives.host.clients.deduplication import DeduplicationTable, Target, load_dedup
 from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.records import encode_answer
 from tests.helpers.local_group import MemoryRows
@@ -37,7 +37,7 @@ def _with_a_late_answer(rows: MemoryRows | None = None) -> DeduplicationTable:
 def _reloaded(dedup: DeduplicationTable) -> DeduplicationTable:
     rows = MemoryRows()
     dedup.flush(rows)
-    return decode_dedup(rows, 5, 3)
+    return load_dedup(rows, 5, 3)
 
 
 def test_cleaning_up_after_a_session_does_not_depend_on_a_restart() -> None:
@@ -125,7 +125,7 @@ def test_rows_do_not_depend_on_when_they_were_written_or_how_answers_are_kept_an
     dedup.flush(rows)
     single.flush(rows_of_single)
     assert rows.rows == rows_of_single.rows
-    again = decode_dedup(rows, 5, 3)
+    again = load_dedup(rows, 5, 3)
     assert (again.last, again.floor) == (dedup.last, dedup.floor)
     assert (_kept(again), again.pending) == (_kept(dedup), dedup.pending)
     fresh = MemoryRows()
@@ -156,7 +156,7 @@ def test_a_long_answer_is_in_memory_until_it_is_written() -> None:
     dedup.store(1, LONG, TARGET)
     dedup.last = 1
     dedup.flush(rows)
-    for kept in (dedup, decode_dedup(rows, 5, 3)):
+    for kept in (dedup, load_dedup(rows, 5, 3)):
         assert not any(answer for answer, _ in kept._single_answers.values())
         reads = rows.reads
         assert kept.find(1) == (LONG, TARGET)

@@ -10,7 +10,7 @@ import pytest
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import ApplierLimits
 from quorate.primitives.host.firing import ROWS_PER_FIRE_MAX
-from quorate.primitives.host.partitions.history import AGE_SLACK_MS, TRIM_EVENTS, HistoryLimits
+from quorate.primitives.host.partitions.history import AGE_SLACK_MS, TRIM_EVENTS_PER_STEP, HistoryLimits
 from quorate.primitives.replicated.machine import Context
 from quorate.primitives.wire.ids import PrimitiveId
 from quorate.primitives.wire.records import Fire, encode_fire
@@ -287,14 +287,14 @@ def test_slices_that_are_due_together_are_spread_over_commands() -> None:
     owner = group.client("owner")
     probes = [group.create(owner, f"probe{at}", PROBE) for at in range(20)]
     for probe in probes:
-        for _ in range(TRIM_EVENTS):
+        for _ in range(TRIM_EVENTS_PER_STEP):
             group.command(owner, probe, Op.EMIT, [b"k", False], type=PROBE)
     group.wait(history.age_ms + AGE_SLACK_MS)
     fires = []
     while group.applier.next_deadline_ms == 0:
         fires.append(group.fire(100))
-    assert len(fires) >= 20 * TRIM_EVENTS // (ROWS_PER_FIRE_MAX + TRIM_EVENTS)
-    assert fires[0] <= ROWS_PER_FIRE_MAX // TRIM_EVENTS + 2
+    assert len(fires) >= 20 * TRIM_EVENTS_PER_STEP // (ROWS_PER_FIRE_MAX + TRIM_EVENTS_PER_STEP)
+    assert fires[0] <= ROWS_PER_FIRE_MAX // TRIM_EVENTS_PER_STEP + 2
     for probe in probes:
         kept = group.applier.history(SLOT, probe, 0)
         assert kept is not None

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.router.shardmap import SLOTS, NodeInfo, ShardMap
-from quorate.shards.engine.health.readiness import find_groups_to_replace
+from quorate.shards.engine.health.readiness import find_groups_awaiting_replica
 from quorate.shards.replica.system.state import ClusterState, Member, NodeState, PlacedReplica, ReplicaRole
 
 LOST = ["a.1", "a+2", "x"]
@@ -36,4 +36,4 @@ def test_only_the_successor_waits_for_a_lost_replica(voters, leaving, waiting):
     replicas += [PlacedReplica(ids[name], ids[name], ReplicaRole.LEAVING) for name in leaving.split()]
     shard_map = ShardMap(1, b"", b"", nodes, {}, [1] * SLOTS, [1] * SLOTS)
     state = ClusterState(shard_map, 2, members, {1: tuple(replicas)}, {}, 10, 2, 1, 1, {}, {})
-    assert [name for name in NAMES if find_groups_to_replace(state, ids[name])] == waiting.split()
+    assert [name for name in NAMES if find_groups_awaiting_replica(state, ids[name])] == waiting.split()

@@ -14,7 +14,7 @@ from quorate.primitives.wire.records import encode_answer
 from quorate.raftgroup.types import Index, Role, Term
 from quorate.router.wire.frames import HEADER_BYTES, FrameKind, decode_control
 from quorate.shards.engine.access.audit import Caller
-from quorate.shards.engine.access.control import READ_ONLY
+from quorate.shards.engine.access.control import READ_ONLY_OPERATIONS
 from quorate.shards.engine.access.guard import Guard
 from quorate.shards.engine.admin.admin import REQUESTS_PER_TICK_MAX, Administration
 from quorate.shards.engine.admin.audited_requests import AuditedRequests
@@ -339,4 +339,4 @@ def test_every_observing_operation_is_listed_as_read_only() -> None:
         *observation.local_handlers,
         *observation.node_handlers,
         *observation.group_handlers,
-    } <= READ_ONLY.keys()
+    } <= READ_ONLY_OPERATIONS.keys()

@@ -9,7 +9,7 @@ import pytest
 from quorate.ops.nodes.new_tokens import new_token
 from quorate.primitives.wire.ids import SYSTEM_GROUP
 from quorate.shards.engine.access.audit import Caller
-from quorate.shards.engine.access.control import READ_ONLY
+from quorate.shards.engine.access.control import READ_ONLY_OPERATIONS
 from quorate.shards.replica.system.quotas import read_quotas
 from quorate.shards.replica.system.timing import timing_of
 from tests.helpers.administered_stage import Administered, Request
@@ -35,7 +35,7 @@ def test_no_change_runs_while_the_record_of_another_is_unapplied(
 ) -> None:
     leader = stage.leader
     operations = leader._serving._admin._cluster_admin.operations
-    changes = [name for name in operations if name not in READ_ONLY]
+    changes = [name for name in operations if name not in READ_ONLY_OPERATIONS]
     seen: list[tuple[str, bool]] = []
 
     def run(self: object, now_ms: int, name: str, arguments: list[Any]) -> Any:

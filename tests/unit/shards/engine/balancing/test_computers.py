@@ -9,7 +9,7 @@ from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
 from quorate.shards.engine.balancing.planner import place_new_group, plan
 from quorate.shards.engine.balancing.preview import simulate_steps
 from quorate.shards.engine.balancing.steps import Limits, Observations
-from quorate.shards.engine.health.readiness import find_groups_to_replace
+from quorate.shards.engine.health.readiness import find_groups_awaiting_replica
 from quorate.shards.replica.system.hosts import host_of_node, process_name
 from quorate.shards.replica.system.state import NodeState, PlacedReplica, ReplicaRole
 from tests.helpers.chance import TIMES
@@ -99,12 +99,12 @@ def test_the_successor_of_a_host_that_was_lost_during_a_move_waits_for_its_repli
 
     first = 3 if source == "n3" else 4
     state = renamed(renamed(joined(state, 1), first, f"n3.{first}"), 5, "n3")
-    assert 1 in find_groups_to_replace(state, 5)
+    assert 1 in find_groups_awaiting_replica(state, 5)
     [step] = [step for step in plan(state, away, MANY) if step.group == 1]
-    assert 1 in find_groups_to_replace(state._replace(placements={1: step.placed}), 5)
+    assert 1 in find_groups_awaiting_replica(state._replace(placements={1: step.placed}), 5)
     state = settled(state, away)
     assert sorted(voters(state, state.placements[1])) == ["n1", "n2", "n3"]
-    assert find_groups_to_replace(state, 5) == []
+    assert find_groups_awaiting_replica(state, 5) == []
 
 
 def test_a_process_that_joins_as_its_computer_leaves_goes_with_it():

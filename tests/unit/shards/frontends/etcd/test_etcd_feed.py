@@ -244,7 +244,7 @@ async def test_a_feed_that_has_stopped_begins_again_for_the_next_watch(autojump_
         await trio.sleep(2 * feed.IDLE_S)
         old = space.put(b"k")
         await settle()
-        assert not stage.feed.inner_watches
+        assert not stage.feed.internal_watches
         space.put(b"other")
         second = stage.client()
         second.watch(b"k", start_revision=old)

@@ -50,7 +50,7 @@ class Leader(Stage):
     def queue_finish(self, number=1):
         args = [attempt_id(self.alice.id, number), True, 0, 0]
         finish = Query(SLOT, EPOCH, CATALOG_ID, 0, Type.CATALOG, CatalogOp.FINISH, 0, 0, args, b"")
-        self.conflicts.note_finish(self.group.applier, finish)
+        self.conflicts.on_finish_queued(self.group.applier, finish)
 
     def next_entry(self):
         requests = self.conflicts.release(self.group.applier, self.outbox, with_prepares=False)

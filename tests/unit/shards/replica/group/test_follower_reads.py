@@ -138,12 +138,12 @@ def test_a_leader_confirms_freshness_with_a_later_round() -> None:
     replica: Any = type("Leading", (), {"read": lambda self: next(contexts)})()
     reads = LinearizableReads()
     reads.begin(replica)
-    reads.check_freshness(FreshnessCheck(LEADER, 7))
+    reads.add_freshness_check(FreshnessCheck(LEADER, 7))
     assert reads.on_round_confirmed(0, Index(3)) == []
     reads.begin(replica)
     assert reads.on_round_confirmed(1, Index(4)) == [FreshnessCheck(LEADER, 7)]
     assert reads.on_round_confirmed(2, Index(4)) == []
-    reads.check_freshness(FreshnessCheck(LEADER, 8))
+    reads.add_freshness_check(FreshnessCheck(LEADER, 8))
     reads.begin(replica)
     assert reads.clear() == []
     assert reads.on_round_confirmed(9, Index(5)) == [], "deposed: who asked asks the next leader"

@@ -2,8 +2,8 @@
 package quorate;
 
 /**
- * A party that waited at the barrier was lost, or a client called <code>abort</code> or
- * <code>reset</code>. Reset the barrier if it is still broken, and wait again.
+ * The barrier is broken: a party lost its session while it waited, or a client called
+ * <code>abort</code> or <code>reset</code>. Reset the barrier if it is still broken, and wait again.
  */
 public class BrokenBarrierException extends QuorateException {
     private static final long serialVersionUID = 1;

@@ -4,7 +4,7 @@ package quorate;
 /**
  * A candidate in an election; the leader is also a candidate.
  *
- * @param id Identifies this candidacy: the revision at which it began.
+ * @param id The id of this candidacy. It is the revision at which the candidacy began.
  *
  * @param session The number of the candidate's session in the election's group.
  *

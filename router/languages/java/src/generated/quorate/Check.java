@@ -11,10 +11,10 @@ package quorate;
  * relation="&lt;")</code> holds if the entry was set less than five times. If there is no entry, its
  * numbers are 0.
  *
- * @param exists Whether there has to be an entry. Null if absent.
+ * @param exists Whether the entry must exist (true) or must not exist (false). Null if absent.
  *
- * @param value The value to compare the entry's value with, by one of the relations <code>=</code>
- * and <code>!=</code>. The order of dicts' keys does not matter. Null if absent.
+ * @param value The value to compare with the entry's value. Only the relations <code>=</code> and
+ * <code>!=</code> are allowed. The order of the keys in a dict does not matter. Null if absent.
  *
  * @param revision The revision of the entry's last change, as <code>entry</code> and <code>put</code>
  * return it. Null if absent.

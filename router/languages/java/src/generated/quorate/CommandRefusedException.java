@@ -2,8 +2,9 @@
 package quorate;
 
 /**
- * The command does not fit the state, for the reason in the message: a lease has ended, or your own
- * state machine refused it. The call took no effect. State machines raise it to refuse a command.
+ * The command is not allowed in the current state. For example, a lease has ended, or your own state
+ * machine refused the command. The message gives the reason. The call took no effect. State machines
+ * raise it to refuse a command.
  */
 public class CommandRefusedException extends QuorateException {
     private static final long serialVersionUID = 1;

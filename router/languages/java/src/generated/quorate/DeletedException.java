@@ -2,8 +2,9 @@
 package quorate;
 
 /**
- * The primitive was deleted during a watch or an iteration. Neither continues in a later primitive of
- * that name. A new watch waits until the primitive is created again.
+ * The primitive was deleted during a watch or an iteration. The watch or iteration does not continue
+ * if a primitive of that name is created again. A new watch waits until the primitive is created
+ * again.
  */
 public class DeletedException extends QuorateException {
     private static final long serialVersionUID = 1;

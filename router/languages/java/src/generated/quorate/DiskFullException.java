@@ -3,9 +3,8 @@ package quorate;
 
 /**
  * The disk of the node that leads the group has no space for new data. The call took no effect: retry
- * when there is space. Reads still succeed, and so do calls that remove something or that programs
- * need to make progress, such as those that take a task, save a consumer's position or acquire a
- * lock.
+ * when there is space. Reads and removals still succeed. So do the calls that programs need to make
+ * progress, such as taking a task, saving a consumer's position or acquiring a lock.
  */
 public class DiskFullException extends OverloadedException {
     private static final long serialVersionUID = 1;

@@ -9,11 +9,11 @@ import java.util.concurrent.CompletableFuture;
  * several come from one client.
  *
  * <p><code>await</code> returns once <code>parties</code> calls wait, and the barrier then starts
- * over for later calls. <code>enter</code> and <code>leave</code> are for work in rounds: all begin
- * together, and all have finished before any continues.
+ * over for later calls. <code>enter</code> and <code>leave</code> are for work in rounds: all parties
+ * begin together, and no party continues until all have finished.
  *
  * <p><code>parties</code> sets the number of parties if this call creates the barrier; the default is
- * 2. Another handle must give the same number or none. <code>configure</code> changes it.
+ * 2. Another handle must give the same number, or omit it. <code>configure</code> changes the number.
  *
  * <p>If the session of a client ends while it waits, the others would wait in vain. So the barrier is
  * then *broken*: all waiting calls raise BrokenBarrierException, and so do later ones until
@@ -28,12 +28,13 @@ public final class DistributedBarrier {
     }
 
     /**
-     * Waits until all parties wait, and returns the arrival number: 0 for the first one, <code>parties -
-     * 1</code> for the last. Use it to let one of them do what has to be done once.
+     * Waits until all parties are waiting, and returns this call's arrival number: 0 for the first party,
+     * and <code>parties - 1</code> for the last. Use the number to pick one party for work that must be
+     * done only once.
      *
      * <p>Throws BrokenBarrierException, SessionLostException if the lease is lost while waiting, and
-     * OverloadedException if too many calls wait. A cancelled call no longer counts as a party, which may
-     * take up to a second.
+     * OverloadedException if too many calls wait. A cancelled call stops counting as a party within a
+     * second.
      *
      * @param options <code>timeout</code>
      */
@@ -42,9 +43,9 @@ public final class DistributedBarrier {
     }
 
     /**
-     * While a round is in progress, further calls wait for the next round. Throws what <code>await</code>
-     * does, except BrokenBarrierException. A cancelled call leaves no party behind, which may take up to
-     * a second.
+     * While a round is in progress, further calls wait for the next round. Raises the same errors as
+     * <code>await</code>, except BrokenBarrierException. If the call is cancelled, its party is removed
+     * within a second.
      *
      * @param options <code>timeout</code>
      */
@@ -56,7 +57,8 @@ public final class DistributedBarrier {
      * Changes the number of parties for all clients. If at least that many calls are waiting, they all
      * return. A round that has begun keeps its parties.
      *
-     * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
+     * <p>Handles that were opened with the new number, or with an earlier number, keep working. Needs
+     * feature level 13.
      *
      * @param options <code>timeout</code>
      */
@@ -122,11 +124,11 @@ public final class DistributedBarrier {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until the holders have released
-     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-     * another type.
+     * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+     * grant until those holders have released theirs. The deletion of a map or a group waits for those
+     * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+     * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+     * background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -158,12 +160,13 @@ public final class DistributedBarrier {
         private Async() {}
 
         /**
-         * Waits until all parties wait, and returns the arrival number: 0 for the first one, <code>parties -
-         * 1</code> for the last. Use it to let one of them do what has to be done once.
+         * Waits until all parties are waiting, and returns this call's arrival number: 0 for the first party,
+         * and <code>parties - 1</code> for the last. Use the number to pick one party for work that must be
+         * done only once.
          *
          * <p>Throws BrokenBarrierException, SessionLostException if the lease is lost while waiting, and
-         * OverloadedException if too many calls wait. A cancelled call no longer counts as a party, which may
-         * take up to a second.
+         * OverloadedException if too many calls wait. A cancelled call stops counting as a party within a
+         * second.
          *
          * @param options <code>timeout</code>
          */
@@ -172,9 +175,9 @@ public final class DistributedBarrier {
         }
 
         /**
-         * While a round is in progress, further calls wait for the next round. Throws what <code>await</code>
-         * does, except BrokenBarrierException. A cancelled call leaves no party behind, which may take up to
-         * a second.
+         * While a round is in progress, further calls wait for the next round. Raises the same errors as
+         * <code>await</code>, except BrokenBarrierException. If the call is cancelled, its party is removed
+         * within a second.
          *
          * @param options <code>timeout</code>
          */
@@ -186,7 +189,8 @@ public final class DistributedBarrier {
          * Changes the number of parties for all clients. If at least that many calls are waiting, they all
          * return. A round that has begun keeps its parties.
          *
-         * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
+         * <p>Handles that were opened with the new number, or with an earlier number, keep working. Needs
+         * feature level 13.
          *
          * @param options <code>timeout</code>
          */
@@ -252,11 +256,11 @@ public final class DistributedBarrier {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -289,12 +293,13 @@ public final class DistributedBarrier {
         private Steps() {}
 
         /**
-         * Waits until all parties wait, and returns the arrival number: 0 for the first one, <code>parties -
-         * 1</code> for the last. Use it to let one of them do what has to be done once.
+         * Waits until all parties are waiting, and returns this call's arrival number: 0 for the first party,
+         * and <code>parties - 1</code> for the last. Use the number to pick one party for work that must be
+         * done only once.
          *
          * <p>Throws BrokenBarrierException, SessionLostException if the lease is lost while waiting, and
-         * OverloadedException if too many calls wait. A cancelled call no longer counts as a party, which may
-         * take up to a second.
+         * OverloadedException if too many calls wait. A cancelled call stops counting as a party within a
+         * second.
          *
          * @param options <code>timeout</code>
          */
@@ -305,9 +310,9 @@ public final class DistributedBarrier {
         }
 
         /**
-         * While a round is in progress, further calls wait for the next round. Throws what <code>await</code>
-         * does, except BrokenBarrierException. A cancelled call leaves no party behind, which may take up to
-         * a second.
+         * While a round is in progress, further calls wait for the next round. Raises the same errors as
+         * <code>await</code>, except BrokenBarrierException. If the call is cancelled, its party is removed
+         * within a second.
          *
          * @param options <code>timeout</code>
          */
@@ -322,7 +327,8 @@ public final class DistributedBarrier {
          * Changes the number of parties for all clients. If at least that many calls are waiting, they all
          * return. A round that has begun keeps its parties.
          *
-         * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
+         * <p>Handles that were opened with the new number, or with an earlier number, keep working. Needs
+         * feature level 13.
          *
          * @param options <code>timeout</code>
          */
@@ -404,11 +410,11 @@ public final class DistributedBarrier {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

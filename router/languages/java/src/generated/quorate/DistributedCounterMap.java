@@ -14,13 +14,14 @@ import java.util.concurrent.CompletableFuture;
  * <code>removeZeros</code>.
  *
  * <p>As a multiset, a key is an element and its number says how often it is there.
- * <code>addMany</code> adds elements, <code>discard</code> takes some away but never more than there
- * are, <code>total</code> counts all of them, and <code>mostCommon</code> lists the most frequent
- * ones.
+ * <code>addMany</code> adds elements, <code>discard</code> removes copies of an element but never
+ * goes below 0, <code>total</code> counts all of them, and <code>mostCommon</code> lists the most
+ * frequent ones.
  *
- * <p>It has 16 partitions, unless <code>partitions</code> (1 to 1,024) or <code>pinned</code> (one)
- * says otherwise when it is created. Each key lives in one of them, by its hash. Calls about one key
- * are linearizable. A call about several keys is atomic within a partition at most.
+ * <p>A counter map has 16 partitions by default. When you create it, <code>partitions</code> sets
+ * another count (1 to 1,024), and <code>pinned</code> gives it a single partition. The hash of a key
+ * selects its partition. Calls about one key are linearizable. A call about several keys is at best
+ * atomic within each partition.
  *
  * <p>Watches report <code>put</code> with the new number, <code>removed</code> and
  * <code>cleared</code>.
@@ -128,9 +129,9 @@ public final class DistributedCounterMap<K> {
      * Adds a number to each key of a mapping, or 1 for each element of another iterable, like
      * <code>collections.Counter.update</code>.
      *
-     * <p>A command changes up to 150 keys of one partition, all of them or none. Throws
-     * OverflowRefusedException like <code>add</code>. If the call fails, some commands may have taken
-     * effect.
+     * <p>The call is split into commands. Each command atomically changes up to 150 keys of one
+     * partition. Throws OverflowRefusedException like <code>add</code>. If the call fails, some commands
+     * may have taken effect.
      *
      * @param options <code>timeout</code>
      */
@@ -159,8 +160,8 @@ public final class DistributedCounterMap<K> {
     }
 
     /**
-     * Removes all entries whose number is 0 and returns how many. The time that it takes depends only on
-     * how many such entries there are. A command removes up to 150 entries of one partition.
+     * Removes all entries whose number is 0 and returns how many. The duration depends only on the number
+     * of such entries. Each command removes up to 150 entries of one partition.
      *
      * @param options <code>timeout</code>
      */
@@ -211,7 +212,7 @@ public final class DistributedCounterMap<K> {
 
     /**
      * Iterates over keys and numbers, the highest number first, and ends after <code>limit</code> entries
-     * (absent: all). It reads only what it returns, and a page of each partition.
+     * (absent: all). It reads only the entries that it returns, plus one page of each partition.
      *
      * <p>Each page is read atomically. An entry whose number changes meanwhile may come twice or not at
      * all.
@@ -240,8 +241,8 @@ public final class DistributedCounterMap<K> {
     /**
      * Watches the changes from now on.
      *
-     * <p>- <code>key</code> or <code>prefix</code> limit the events to a key, or to keys of that type
-     * with this prefix. Events that concern all keys always come.
+     * <p>- <code>key</code> or <code>prefix</code> limit the events to a key, or to keys that have the
+     * prefix's type and start with the prefix. Events that concern all keys always come.
      *
      * <p>- <code>position</code> continues where another watch stopped, or after what a client has seen.
      *
@@ -250,11 +251,12 @@ public final class DistributedCounterMap<K> {
      *
      * <p>- <code>previous</code> adds the values that were replaced.
      *
-     * <p>- <code>progress</code> adds a <code>progress</code> event after the listing, even if that is
-     * empty, and, at most once a second, when <code>position</code> has moved on without an event.
+     * <p>- <code>progress</code> adds a <code>progress</code> event after the listing, even if the
+     * listing is empty. It also adds one, at most once a second, when <code>position</code> has advanced
+     * without an event.
      *
-     * <p>A watch does not create the primitive. If there is none, it waits for its creation and begins
-     * with the first event.
+     * <p>A watch does not create the primitive. If the primitive does not exist, the watch waits until it
+     * is created, and begins with the first event.
      *
      * @param options <code>key</code> (K), <code>prefix</code> (K), <code>position</code> (String),
      * <code>initial</code> (Boolean), <code>previous</code> (Boolean), <code>progress</code> (Boolean),
@@ -283,11 +285,11 @@ public final class DistributedCounterMap<K> {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until the holders have released
-     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-     * another type.
+     * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+     * grant until those holders have released theirs. The deletion of a map or a group waits for those
+     * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+     * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+     * background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -407,9 +409,9 @@ public final class DistributedCounterMap<K> {
          * Adds a number to each key of a mapping, or 1 for each element of another iterable, like
          * <code>collections.Counter.update</code>.
          *
-         * <p>A command changes up to 150 keys of one partition, all of them or none. Throws
-         * OverflowRefusedException like <code>add</code>. If the call fails, some commands may have taken
-         * effect.
+         * <p>The call is split into commands. Each command atomically changes up to 150 keys of one
+         * partition. Throws OverflowRefusedException like <code>add</code>. If the call fails, some commands
+         * may have taken effect.
          *
          * @param options <code>timeout</code>
          */
@@ -438,8 +440,8 @@ public final class DistributedCounterMap<K> {
         }
 
         /**
-         * Removes all entries whose number is 0 and returns how many. The time that it takes depends only on
-         * how many such entries there are. A command removes up to 150 entries of one partition.
+         * Removes all entries whose number is 0 and returns how many. The duration depends only on the number
+         * of such entries. Each command removes up to 150 entries of one partition.
          *
          * @param options <code>timeout</code>
          */
@@ -487,11 +489,11 @@ public final class DistributedCounterMap<K> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -647,9 +649,9 @@ public final class DistributedCounterMap<K> {
          * Adds a number to each key of a mapping, or 1 for each element of another iterable, like
          * <code>collections.Counter.update</code>.
          *
-         * <p>A command changes up to 150 keys of one partition, all of them or none. Throws
-         * OverflowRefusedException like <code>add</code>. If the call fails, some commands may have taken
-         * effect.
+         * <p>The call is split into commands. Each command atomically changes up to 150 keys of one
+         * partition. Throws OverflowRefusedException like <code>add</code>. If the call fails, some commands
+         * may have taken effect.
          *
          * @param options <code>timeout</code>
          */
@@ -687,8 +689,8 @@ public final class DistributedCounterMap<K> {
         }
 
         /**
-         * Removes all entries whose number is 0 and returns how many. The time that it takes depends only on
-         * how many such entries there are. A command removes up to 150 entries of one partition.
+         * Removes all entries whose number is 0 and returns how many. The duration depends only on the number
+         * of such entries. Each command removes up to 150 entries of one partition.
          *
          * @param options <code>timeout</code>
          */
@@ -745,11 +747,11 @@ public final class DistributedCounterMap<K> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

@@ -5,18 +5,18 @@ import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 
 /**
- * One leader at a time among all clients that campaign. Candidates lead in the order in which they
- * came.
+ * Elects one leader at a time among all clients that campaign. Candidates lead in the order in which
+ * they arrived.
  *
  * <p><code>term.term</code> is the fencing token. Send it along with the leader's requests, and have
- * their receivers reject lower ones: only that stops a previous leader that does not know yet that it
- * was replaced.
+ * their receivers reject lower tokens. Nothing else can stop a previous leader that does not yet know
+ * it was replaced.
  *
- * <p>A client may campaign several times at once; each is a candidate of its own.
- * <code>observe</code> follows the leaders.
+ * <p>A client may campaign several times at once; each campaign is a separate candidate.
+ * <code>observe</code> reports each change of leader.
  *
  * <p>The cluster removes an election without candidates 15 to 16 minutes after its last use. A watch
- * or <code>observe</code> counts as a use. Tokens keep growing.
+ * or <code>observe</code> counts as a use. Fencing tokens keep growing after a removal.
  */
 public final class DistributedElection<V> {
     private final Codec<V> v;
@@ -58,7 +58,7 @@ public final class DistributedElection<V> {
 
     /**
      * Yields the current leadership and then every change of it. <code>leader</code> is absent while
-     * there is no leader. Throws what watches do.
+     * there is no leader. Raises the same errors as a watch.
      *
      * @param options <code>timeout</code>
      */
@@ -82,8 +82,9 @@ public final class DistributedElection<V> {
     }
 
     /**
-     * Makes a candidate the leader at once, and deposes the current one. Returns false if the candidate
-     * has left the election, as <code>promote</code>, <code>demote</code> and <code>evict</code> do.
+     * Makes a candidate the leader at once, and deposes the current leader. Returns false if the
+     * candidate has left the election, as <code>promote</code>, <code>demote</code> and
+     * <code>evict</code> do.
      *
      * @param options <code>timeout</code>
      */
@@ -101,7 +102,8 @@ public final class DistributedElection<V> {
     }
 
     /**
-     * Makes a candidate the last to lead. If it leads, it is deposed.
+     * Moves a candidate to the end of the queue of candidates. If the candidate is the leader, it is
+     * deposed.
      *
      * @param options <code>timeout</code>
      */
@@ -110,7 +112,8 @@ public final class DistributedElection<V> {
     }
 
     /**
-     * Removes a candidate, whose campaign fails with DeposedException. If it leads, it is deposed.
+     * Removes a candidate from the election. Its campaign fails with DeposedException. If the candidate
+     * is the leader, it is deposed.
      *
      * @param options <code>timeout</code>
      */
@@ -130,11 +133,11 @@ public final class DistributedElection<V> {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until the holders have released
-     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-     * another type.
+     * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+     * grant until those holders have released theirs. The deletion of a map or a group waits for those
+     * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+     * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+     * background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -195,8 +198,9 @@ public final class DistributedElection<V> {
         }
 
         /**
-         * Makes a candidate the leader at once, and deposes the current one. Returns false if the candidate
-         * has left the election, as <code>promote</code>, <code>demote</code> and <code>evict</code> do.
+         * Makes a candidate the leader at once, and deposes the current leader. Returns false if the
+         * candidate has left the election, as <code>promote</code>, <code>demote</code> and
+         * <code>evict</code> do.
          *
          * @param options <code>timeout</code>
          */
@@ -214,7 +218,8 @@ public final class DistributedElection<V> {
         }
 
         /**
-         * Makes a candidate the last to lead. If it leads, it is deposed.
+         * Moves a candidate to the end of the queue of candidates. If the candidate is the leader, it is
+         * deposed.
          *
          * @param options <code>timeout</code>
          */
@@ -223,7 +228,8 @@ public final class DistributedElection<V> {
         }
 
         /**
-         * Removes a candidate, whose campaign fails with DeposedException. If it leads, it is deposed.
+         * Removes a candidate from the election. Its campaign fails with DeposedException. If the candidate
+         * is the leader, it is deposed.
          *
          * @param options <code>timeout</code>
          */
@@ -243,11 +249,11 @@ public final class DistributedElection<V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -320,8 +326,9 @@ public final class DistributedElection<V> {
         }
 
         /**
-         * Makes a candidate the leader at once, and deposes the current one. Returns false if the candidate
-         * has left the election, as <code>promote</code>, <code>demote</code> and <code>evict</code> do.
+         * Makes a candidate the leader at once, and deposes the current leader. Returns false if the
+         * candidate has left the election, as <code>promote</code>, <code>demote</code> and
+         * <code>evict</code> do.
          *
          * @param options <code>timeout</code>
          */
@@ -343,7 +350,8 @@ public final class DistributedElection<V> {
         }
 
         /**
-         * Makes a candidate the last to lead. If it leads, it is deposed.
+         * Moves a candidate to the end of the queue of candidates. If the candidate is the leader, it is
+         * deposed.
          *
          * @param options <code>timeout</code>
          */
@@ -354,7 +362,8 @@ public final class DistributedElection<V> {
         }
 
         /**
-         * Removes a candidate, whose campaign fails with DeposedException. If it leads, it is deposed.
+         * Removes a candidate from the election. Its campaign fails with DeposedException. If the candidate
+         * is the leader, it is deposed.
          *
          * @param options <code>timeout</code>
          */
@@ -377,11 +386,11 @@ public final class DistributedElection<V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

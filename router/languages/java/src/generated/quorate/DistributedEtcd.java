@@ -7,17 +7,16 @@ import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 
 /**
- * The entries that etcd's clients see, for Python programs: the same keys and values, as bytes, and
- * the same revisions.
+ * A key space that Python programs share with etcd's clients. Both see the same keys and values, as
+ * bytes, and the same revisions.
  *
- * <p>Nodes that serve etcd's API use each namespace's key space with the name <code>etcd</code>,
- * which is also this handle's default name. Its revisions are etcd's: the first change has revision
- * 2, and each call that changes something adds 1. Keys and values that are given as text are encoded
- * as UTF-8.
+ * <p>In each namespace, the etcd API serves the key space named <code>etcd</code>. That is also this
+ * handle's default name. Revisions are numbered as in etcd: the first change has revision 2, and each
+ * call that changes something adds 1. Keys and values that are given as text are encoded as UTF-8.
  *
- * <p>Every earlier revision can be read until <code>compact</code>. Reading an older one fails with
- * <code>CompactedException</code>. After a restore from a backup, and if the key space is deleted and
- * created again, the revisions skip far ahead.
+ * <p>Every earlier revision can be read until <code>compact</code>. Reading a compacted revision
+ * fails with <code>CompactedException</code>. The revisions skip far ahead after a restore from a
+ * backup, and after the key space is deleted and created again.
  *
  * <p>Programs that need no compatibility with etcd are better served by <code>DistributedKv</code>.
  * Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While the
@@ -33,7 +32,7 @@ public final class DistributedEtcd {
 
     /**
      * Returns the value of <code>key</code>, or nothing if there is no entry. With <code>revision</code>,
-     * as it was at that revision.
+     * returns the value as it was at that revision.
      *
      * @param options <code>revision</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -43,7 +42,7 @@ public final class DistributedEtcd {
 
     /**
      * Returns the entry of <code>key</code> with its revisions and its lease, or nothing. With
-     * <code>revision</code>, as it was at that revision.
+     * <code>revision</code>, returns the entry as it was at that revision.
      *
      * @param options <code>revision</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -53,7 +52,7 @@ public final class DistributedEtcd {
 
     /**
      * Sets the entry and returns its revision. With the id of a <code>lease</code>, the entry is removed
-     * when that lease ends. Throws CommandRefusedException if it has already ended.
+     * when that lease ends. Throws CommandRefusedException if the lease has already ended.
      *
      * @param options <code>lease</code> (Long), <code>timeout</code>
      */
@@ -71,8 +70,8 @@ public final class DistributedEtcd {
     }
 
     /**
-     * Sets the entry if it was last changed at <code>revision</code> or, with 0, if there is no entry.
-     * Returns whether it did.
+     * Sets the entry only if it was last changed at <code>revision</code>. With <code>revision=0</code>,
+     * sets it only if it does not exist. Returns whether the entry was set.
      *
      * @param options <code>lease</code> (Long), <code>timeout</code>
      */
@@ -91,14 +90,14 @@ public final class DistributedEtcd {
     }
 
     /**
-     * Runs the steps of <code>then</code> if all <code>checks</code> hold, and those of
-     * <code>otherwise</code> if not, atomically.
+     * Atomically runs the steps of <code>then</code> if all <code>checks</code> hold, and the steps of
+     * <code>otherwise</code> if they do not.
      *
      * <p>Steps are <code>EtcdPut</code>, <code>EtcdDelete</code>, <code>EtcdRange</code> and
      * <code>EtcdTransaction</code>. The rules are etcd's: up to 128 checks and 128 steps in each branch,
-     * and no key twice among puts and deletes. Each result shows the state at its own step, however large
-     * it is. Throws CommandRefusedException with etcd's own text, and TooLargeException for a request of
-     * more than 1.5 MiB.
+     * and no key twice among puts and deletes. Each result shows the state at its own step, even if the
+     * result is very large. Throws CommandRefusedException with etcd's own text, and TooLargeException
+     * for a request of more than 1.5 MiB.
      *
      * @param options <code>timeout</code>
      */
@@ -111,9 +110,10 @@ public final class DistributedEtcd {
      * keys begin with <code>prefix</code>, in order. A bound of nothing is open. <code>limit</code> is
      * the maximum number of entries to return. <code>reverse</code> begins with the last entry.
      *
-     * <p>All entries are shown as they were at one revision: <code>revision</code>, or that of the first
-     * answer. They are read in pages, so CompactedException is raised five seconds after that revision
-     * was compacted.
+     * <p>All entries are shown as they were at one revision: <code>revision</code> if given, and
+     * otherwise the revision of the first page. The entries are read in pages. If that revision is
+     * compacted meanwhile, the iteration can continue for five seconds, and then fails with
+     * CompactedException.
      *
      * @param options <code>start</code> (byte[]), <code>end</code> (byte[]), <code>prefix</code>
      * (byte[]), <code>revision</code> (Long), <code>limit</code> (Long), <code>reverse</code> (Boolean),
@@ -132,8 +132,8 @@ public final class DistributedEtcd {
     }
 
     /**
-     * Returns the number of all entries, or of those in a range or with a prefix, now or at
-     * <code>revision</code>.
+     * Counts the entries: all of them, those in a range, or those with a prefix. With
+     * <code>revision</code>, counts them as they were at that revision.
      *
      * @param options <code>start</code> (byte[]), <code>end</code> (byte[]), <code>prefix</code>
      * (byte[]), <code>revision</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
@@ -166,7 +166,7 @@ public final class DistributedEtcd {
 
     /**
      * Restarts the lease's time to live. Returns false if the lease has ended. An outage of the cluster,
-     * such as a leader change, also restarts the time to live, but grants at most five minutes.
+     * such as a leader change, also restarts the time to live, but then for at most five minutes.
      *
      * @param options <code>timeout</code>
      */
@@ -203,7 +203,7 @@ public final class DistributedEtcd {
     }
 
     /**
-     * Returns the keys of the entries that end with the lease, in order.
+     * Returns the keys of the entries that are attached to the lease, in order.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -213,8 +213,8 @@ public final class DistributedEtcd {
 
     /**
      * Discards the history before <code>revision</code>. Earlier revisions can no longer be read, and no
-     * watch can begin there. Throws CommandRefusedException for a later revision than the current one,
-     * and CompactedException if an earlier call named this revision or a later one.
+     * watch can begin there. Throws CommandRefusedException if <code>revision</code> is in the future.
+     * Throws CompactedException if the history is already compacted to this revision or beyond.
      *
      * @param options <code>timeout</code>
      */
@@ -234,13 +234,13 @@ public final class DistributedEtcd {
     /**
      * Watches the changes from now on.
      *
-     * <p><code>revision</code> continues after that revision, such as the one at which you have read; 0
-     * begins with the first change. Throws CompactedException if the history begins later.
-     * <code>key</code> or <code>prefix</code> limit the events, and <code>previous</code> adds the
+     * <p>With <code>revision</code>, the watch begins after that revision, for example after the revision
+     * of your last read. 0 begins with the first change. Throws CompactedException if the history begins
+     * later. <code>key</code> or <code>prefix</code> limit the events, and <code>previous</code> adds the
      * entries as they were before. <code>position</code> continues another watch.
      *
      * <p>Events are <code>put</code> and <code>removed</code>. The value is an <code>EtcdEntry</code>, or
-     * nothing for a removal, including one at the end of a lease.
+     * nothing for a removal. The end of a lease also counts as a removal.
      *
      * @param options <code>key</code> (byte[]), <code>prefix</code> (byte[]), <code>revision</code>
      * (Long), <code>previous</code> (Boolean), <code>progress</code> (Boolean), <code>position</code>
@@ -269,11 +269,11 @@ public final class DistributedEtcd {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until the holders have released
-     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-     * another type.
+     * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+     * grant until those holders have released theirs. The deletion of a map or a group waits for those
+     * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+     * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+     * background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -306,7 +306,7 @@ public final class DistributedEtcd {
 
         /**
          * Returns the value of <code>key</code>, or nothing if there is no entry. With <code>revision</code>,
-         * as it was at that revision.
+         * returns the value as it was at that revision.
          *
          * @param options <code>revision</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -316,7 +316,7 @@ public final class DistributedEtcd {
 
         /**
          * Returns the entry of <code>key</code> with its revisions and its lease, or nothing. With
-         * <code>revision</code>, as it was at that revision.
+         * <code>revision</code>, returns the entry as it was at that revision.
          *
          * @param options <code>revision</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -326,7 +326,7 @@ public final class DistributedEtcd {
 
         /**
          * Sets the entry and returns its revision. With the id of a <code>lease</code>, the entry is removed
-         * when that lease ends. Throws CommandRefusedException if it has already ended.
+         * when that lease ends. Throws CommandRefusedException if the lease has already ended.
          *
          * @param options <code>lease</code> (Long), <code>timeout</code>
          */
@@ -344,8 +344,8 @@ public final class DistributedEtcd {
         }
 
         /**
-         * Sets the entry if it was last changed at <code>revision</code> or, with 0, if there is no entry.
-         * Returns whether it did.
+         * Sets the entry only if it was last changed at <code>revision</code>. With <code>revision=0</code>,
+         * sets it only if it does not exist. Returns whether the entry was set.
          *
          * @param options <code>lease</code> (Long), <code>timeout</code>
          */
@@ -364,14 +364,14 @@ public final class DistributedEtcd {
         }
 
         /**
-         * Runs the steps of <code>then</code> if all <code>checks</code> hold, and those of
-         * <code>otherwise</code> if not, atomically.
+         * Atomically runs the steps of <code>then</code> if all <code>checks</code> hold, and the steps of
+         * <code>otherwise</code> if they do not.
          *
          * <p>Steps are <code>EtcdPut</code>, <code>EtcdDelete</code>, <code>EtcdRange</code> and
          * <code>EtcdTransaction</code>. The rules are etcd's: up to 128 checks and 128 steps in each branch,
-         * and no key twice among puts and deletes. Each result shows the state at its own step, however large
-         * it is. Throws CommandRefusedException with etcd's own text, and TooLargeException for a request of
-         * more than 1.5 MiB.
+         * and no key twice among puts and deletes. Each result shows the state at its own step, even if the
+         * result is very large. Throws CommandRefusedException with etcd's own text, and TooLargeException
+         * for a request of more than 1.5 MiB.
          *
          * @param options <code>timeout</code>
          */
@@ -380,8 +380,8 @@ public final class DistributedEtcd {
         }
 
         /**
-         * Returns the number of all entries, or of those in a range or with a prefix, now or at
-         * <code>revision</code>.
+         * Counts the entries: all of them, those in a range, or those with a prefix. With
+         * <code>revision</code>, counts them as they were at that revision.
          *
          * @param options <code>start</code> (byte[]), <code>end</code> (byte[]), <code>prefix</code>
          * (byte[]), <code>revision</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
@@ -414,7 +414,7 @@ public final class DistributedEtcd {
 
         /**
          * Restarts the lease's time to live. Returns false if the lease has ended. An outage of the cluster,
-         * such as a leader change, also restarts the time to live, but grants at most five minutes.
+         * such as a leader change, also restarts the time to live, but then for at most five minutes.
          *
          * @param options <code>timeout</code>
          */
@@ -451,7 +451,7 @@ public final class DistributedEtcd {
         }
 
         /**
-         * Returns the keys of the entries that end with the lease, in order.
+         * Returns the keys of the entries that are attached to the lease, in order.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -461,8 +461,8 @@ public final class DistributedEtcd {
 
         /**
          * Discards the history before <code>revision</code>. Earlier revisions can no longer be read, and no
-         * watch can begin there. Throws CommandRefusedException for a later revision than the current one,
-         * and CompactedException if an earlier call named this revision or a later one.
+         * watch can begin there. Throws CommandRefusedException if <code>revision</code> is in the future.
+         * Throws CompactedException if the history is already compacted to this revision or beyond.
          *
          * @param options <code>timeout</code>
          */
@@ -491,11 +491,11 @@ public final class DistributedEtcd {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -529,7 +529,7 @@ public final class DistributedEtcd {
 
         /**
          * Returns the value of <code>key</code>, or nothing if there is no entry. With <code>revision</code>,
-         * as it was at that revision.
+         * returns the value as it was at that revision.
          *
          * @param options <code>revision</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -544,7 +544,7 @@ public final class DistributedEtcd {
 
         /**
          * Returns the entry of <code>key</code> with its revisions and its lease, or nothing. With
-         * <code>revision</code>, as it was at that revision.
+         * <code>revision</code>, returns the entry as it was at that revision.
          *
          * @param options <code>revision</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -559,7 +559,7 @@ public final class DistributedEtcd {
 
         /**
          * Sets the entry and returns its revision. With the id of a <code>lease</code>, the entry is removed
-         * when that lease ends. Throws CommandRefusedException if it has already ended.
+         * when that lease ends. Throws CommandRefusedException if the lease has already ended.
          *
          * @param options <code>lease</code> (Long), <code>timeout</code>
          */
@@ -585,8 +585,8 @@ public final class DistributedEtcd {
         }
 
         /**
-         * Sets the entry if it was last changed at <code>revision</code> or, with 0, if there is no entry.
-         * Returns whether it did.
+         * Sets the entry only if it was last changed at <code>revision</code>. With <code>revision=0</code>,
+         * sets it only if it does not exist. Returns whether the entry was set.
          *
          * @param options <code>lease</code> (Long), <code>timeout</code>
          */
@@ -613,14 +613,14 @@ public final class DistributedEtcd {
         }
 
         /**
-         * Runs the steps of <code>then</code> if all <code>checks</code> hold, and those of
-         * <code>otherwise</code> if not, atomically.
+         * Atomically runs the steps of <code>then</code> if all <code>checks</code> hold, and the steps of
+         * <code>otherwise</code> if they do not.
          *
          * <p>Steps are <code>EtcdPut</code>, <code>EtcdDelete</code>, <code>EtcdRange</code> and
          * <code>EtcdTransaction</code>. The rules are etcd's: up to 128 checks and 128 steps in each branch,
-         * and no key twice among puts and deletes. Each result shows the state at its own step, however large
-         * it is. Throws CommandRefusedException with etcd's own text, and TooLargeException for a request of
-         * more than 1.5 MiB.
+         * and no key twice among puts and deletes. Each result shows the state at its own step, even if the
+         * result is very large. Throws CommandRefusedException with etcd's own text, and TooLargeException
+         * for a request of more than 1.5 MiB.
          *
          * @param options <code>timeout</code>
          */
@@ -633,8 +633,8 @@ public final class DistributedEtcd {
         }
 
         /**
-         * Returns the number of all entries, or of those in a range or with a prefix, now or at
-         * <code>revision</code>.
+         * Counts the entries: all of them, those in a range, or those with a prefix. With
+         * <code>revision</code>, counts them as they were at that revision.
          *
          * @param options <code>start</code> (byte[]), <code>end</code> (byte[]), <code>prefix</code>
          * (byte[]), <code>revision</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
@@ -681,7 +681,7 @@ public final class DistributedEtcd {
 
         /**
          * Restarts the lease's time to live. Returns false if the lease has ended. An outage of the cluster,
-         * such as a leader change, also restarts the time to live, but grants at most five minutes.
+         * such as a leader change, also restarts the time to live, but then for at most five minutes.
          *
          * @param options <code>timeout</code>
          */
@@ -729,7 +729,7 @@ public final class DistributedEtcd {
         }
 
         /**
-         * Returns the keys of the entries that end with the lease, in order.
+         * Returns the keys of the entries that are attached to the lease, in order.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -743,8 +743,8 @@ public final class DistributedEtcd {
 
         /**
          * Discards the history before <code>revision</code>. Earlier revisions can no longer be read, and no
-         * watch can begin there. Throws CommandRefusedException for a later revision than the current one,
-         * and CompactedException if an earlier call named this revision or a later one.
+         * watch can begin there. Throws CommandRefusedException if <code>revision</code> is in the future.
+         * Throws CompactedException if the history is already compacted to this revision or beyond.
          *
          * @param options <code>timeout</code>
          */
@@ -779,11 +779,11 @@ public final class DistributedEtcd {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

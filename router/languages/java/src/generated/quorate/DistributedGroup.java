@@ -9,8 +9,9 @@ import java.util.concurrent.CompletableFuture;
 /**
  * A group of clients that know each other: for service discovery, and for work among peers.
  *
- * <p>Members receive messages and acknowledge them: <code>send</code> to one, <code>sendAny</code>,
- * <code>sendAll</code>. Senders need not be members.
+ * <p>Members receive messages and acknowledge them. <code>send</code> addresses a specific member,
+ * <code>sendAny</code> any one member, and <code>sendAll</code> every member. Senders need not be
+ * members.
  *
  * <p>These are groups of your programs. A *Raft group* is something else: nodes that replicate a part
  * of all data. On the command line, this type is <code>quorate client-group</code>, and <code>quorate
@@ -32,7 +33,7 @@ public final class DistributedGroup<K, V> {
      * lost.
      *
      * <p><code>id</code> names the member, and <code>metadata</code> is a value of at most 64 KiB that
-     * all clients see. If another client is the member <code>id</code>, the call waits until that one
+     * all clients see. If another client is the member <code>id</code>, the call waits until that client
      * leaves. So a program that was killed can be restarted with its id at once, and joins when its
      * previous session has ended.
      *
@@ -40,8 +41,8 @@ public final class DistributedGroup<K, V> {
      * marked as lost. If it joins again meanwhile, it gets the messages that wait for it. Without
      * <code>grace</code> it leaves at once.
      *
-     * <p>A cancelled call leaves no member behind, which may take up to a second. At a quota or on a full
-     * disk, only a lost member can join, with metadata that is no larger.
+     * <p>If the call is cancelled, its member is removed within a second. While a quota is reached or a
+     * disk is full, only a lost member can join, and its metadata must not grow.
      *
      * @param options <code>metadata</code> (V), <code>grace</code> (Duration), <code>timeout</code>
      */
@@ -92,9 +93,9 @@ public final class DistributedGroup<K, V> {
      * Sends a message of at most 64 KiB to a member, and waits until the member acknowledges it. Returns
      * nothing if there is no such member, or if it leaves before acknowledging.
      *
-     * <p>The members' <code>receive</code> delivers the messages to one member in the order in which they
-     * were sent. If the call is cancelled, or the sender's lease is lost, a message that no member has
-     * received is not delivered.
+     * <p>A member receives its messages from <code>receive</code> in the order in which they were sent.
+     * If this call is cancelled or the sender's lease is lost, the message is dropped, unless the member
+     * has already received it.
      *
      * @param options <code>timeout</code>
      */
@@ -103,9 +104,9 @@ public final class DistributedGroup<K, V> {
     }
 
     /**
-     * Sends a message to any one member, and waits until a member acknowledges it. It goes to the member
-     * that has waited longest, and to another member if that one leaves before it acknowledges. Waits if
-     * there is no member.
+     * Sends a message to any one member, and waits until a member acknowledges it. The message goes to
+     * the member that has waited longest. If that member leaves without acknowledging, it goes to another
+     * member. If the group has no members, the call waits for one.
      *
      * @param options <code>timeout</code>
      */
@@ -115,8 +116,8 @@ public final class DistributedGroup<K, V> {
 
     /**
      * Sends a message to every member that is not lost, and waits until each has acknowledged it or left.
-     * Returns the replies. Each member gets a message of its own, 200 at a time, so two calls at the same
-     * time may reach the members in different orders.
+     * Returns the replies. Each member gets a separate message, and 200 messages are sent at a time. So
+     * two concurrent calls may reach the members in different orders.
      *
      * @param options <code>timeout</code>
      */
@@ -153,11 +154,11 @@ public final class DistributedGroup<K, V> {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until the holders have released
-     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-     * another type.
+     * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+     * grant until those holders have released theirs. The deletion of a map or a group waits for those
+     * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+     * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+     * background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -193,7 +194,7 @@ public final class DistributedGroup<K, V> {
          * lost.
          *
          * <p><code>id</code> names the member, and <code>metadata</code> is a value of at most 64 KiB that
-         * all clients see. If another client is the member <code>id</code>, the call waits until that one
+         * all clients see. If another client is the member <code>id</code>, the call waits until that client
          * leaves. So a program that was killed can be restarted with its id at once, and joins when its
          * previous session has ended.
          *
@@ -201,8 +202,8 @@ public final class DistributedGroup<K, V> {
          * marked as lost. If it joins again meanwhile, it gets the messages that wait for it. Without
          * <code>grace</code> it leaves at once.
          *
-         * <p>A cancelled call leaves no member behind, which may take up to a second. At a quota or on a full
-         * disk, only a lost member can join, with metadata that is no larger.
+         * <p>If the call is cancelled, its member is removed within a second. While a quota is reached or a
+         * disk is full, only a lost member can join, and its metadata must not grow.
          *
          * @param options <code>metadata</code> (V), <code>grace</code> (Duration), <code>timeout</code>
          */
@@ -242,9 +243,9 @@ public final class DistributedGroup<K, V> {
          * Sends a message of at most 64 KiB to a member, and waits until the member acknowledges it. Returns
          * nothing if there is no such member, or if it leaves before acknowledging.
          *
-         * <p>The members' <code>receive</code> delivers the messages to one member in the order in which they
-         * were sent. If the call is cancelled, or the sender's lease is lost, a message that no member has
-         * received is not delivered.
+         * <p>A member receives its messages from <code>receive</code> in the order in which they were sent.
+         * If this call is cancelled or the sender's lease is lost, the message is dropped, unless the member
+         * has already received it.
          *
          * @param options <code>timeout</code>
          */
@@ -253,9 +254,9 @@ public final class DistributedGroup<K, V> {
         }
 
         /**
-         * Sends a message to any one member, and waits until a member acknowledges it. It goes to the member
-         * that has waited longest, and to another member if that one leaves before it acknowledges. Waits if
-         * there is no member.
+         * Sends a message to any one member, and waits until a member acknowledges it. The message goes to
+         * the member that has waited longest. If that member leaves without acknowledging, it goes to another
+         * member. If the group has no members, the call waits for one.
          *
          * @param options <code>timeout</code>
          */
@@ -265,8 +266,8 @@ public final class DistributedGroup<K, V> {
 
         /**
          * Sends a message to every member that is not lost, and waits until each has acknowledged it or left.
-         * Returns the replies. Each member gets a message of its own, 200 at a time, so two calls at the same
-         * time may reach the members in different orders.
+         * Returns the replies. Each member gets a separate message, and 200 messages are sent at a time. So
+         * two concurrent calls may reach the members in different orders.
          *
          * @param options <code>timeout</code>
          */
@@ -286,11 +287,11 @@ public final class DistributedGroup<K, V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -327,7 +328,7 @@ public final class DistributedGroup<K, V> {
          * lost.
          *
          * <p><code>id</code> names the member, and <code>metadata</code> is a value of at most 64 KiB that
-         * all clients see. If another client is the member <code>id</code>, the call waits until that one
+         * all clients see. If another client is the member <code>id</code>, the call waits until that client
          * leaves. So a program that was killed can be restarted with its id at once, and joins when its
          * previous session has ended.
          *
@@ -335,8 +336,8 @@ public final class DistributedGroup<K, V> {
          * marked as lost. If it joins again meanwhile, it gets the messages that wait for it. Without
          * <code>grace</code> it leaves at once.
          *
-         * <p>A cancelled call leaves no member behind, which may take up to a second. At a quota or on a full
-         * disk, only a lost member can join, with metadata that is no larger.
+         * <p>If the call is cancelled, its member is removed within a second. While a quota is reached or a
+         * disk is full, only a lost member can join, and its metadata must not grow.
          *
          * @param options <code>metadata</code> (V), <code>grace</code> (Duration), <code>timeout</code>
          */
@@ -397,9 +398,9 @@ public final class DistributedGroup<K, V> {
          * Sends a message of at most 64 KiB to a member, and waits until the member acknowledges it. Returns
          * nothing if there is no such member, or if it leaves before acknowledging.
          *
-         * <p>The members' <code>receive</code> delivers the messages to one member in the order in which they
-         * were sent. If the call is cancelled, or the sender's lease is lost, a message that no member has
-         * received is not delivered.
+         * <p>A member receives its messages from <code>receive</code> in the order in which they were sent.
+         * If this call is cancelled or the sender's lease is lost, the message is dropped, unless the member
+         * has already received it.
          *
          * @param options <code>timeout</code>
          */
@@ -412,9 +413,9 @@ public final class DistributedGroup<K, V> {
         }
 
         /**
-         * Sends a message to any one member, and waits until a member acknowledges it. It goes to the member
-         * that has waited longest, and to another member if that one leaves before it acknowledges. Waits if
-         * there is no member.
+         * Sends a message to any one member, and waits until a member acknowledges it. The message goes to
+         * the member that has waited longest. If that member leaves without acknowledging, it goes to another
+         * member. If the group has no members, the call waits for one.
          *
          * @param options <code>timeout</code>
          */
@@ -427,8 +428,8 @@ public final class DistributedGroup<K, V> {
 
         /**
          * Sends a message to every member that is not lost, and waits until each has acknowledged it or left.
-         * Returns the replies. Each member gets a message of its own, 200 at a time, so two calls at the same
-         * time may reach the members in different orders.
+         * Returns the replies. Each member gets a separate message, and 200 messages are sent at a time. So
+         * two concurrent calls may reach the members in different orders.
          *
          * @param options <code>timeout</code>
          */
@@ -453,11 +454,11 @@ public final class DistributedGroup<K, V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

@@ -9,8 +9,9 @@ import java.util.concurrent.CompletableFuture;
  * the generator is deleted, a new generator with the same name continues after these numbers.
  *
  * <p>The handle fetches <code>block</code> ids at once, by default 1,000, and <code>next</code>
- * returns most of them without waiting for the cluster. So keep the handle. Ids that it has not
- * returned are lost with it, and ids of several clients are not in the order of the calls.
+ * returns most of them without waiting for the cluster. So reuse the handle. If you discard it, the
+ * ids that it has fetched but not returned are lost. Ids from different clients are not in the order
+ * of the calls.
  */
 public final class DistributedIdGenerator {
     final Request.Target target;
@@ -29,7 +30,8 @@ public final class DistributedIdGenerator {
     }
 
     /**
-     * Always waits for the cluster.
+     * Returns <code>count</code> consecutive ids. They are higher than the ids of all calls that ended
+     * before. Always waits for the cluster.
      *
      * @param options <code>timeout</code>
      */
@@ -59,11 +61,11 @@ public final class DistributedIdGenerator {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until the holders have released
-     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-     * another type.
+     * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+     * grant until those holders have released theirs. The deletion of a map or a group waits for those
+     * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+     * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+     * background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -104,7 +106,8 @@ public final class DistributedIdGenerator {
         }
 
         /**
-         * Always waits for the cluster.
+         * Returns <code>count</code> consecutive ids. They are higher than the ids of all calls that ended
+         * before. Always waits for the cluster.
          *
          * @param options <code>timeout</code>
          */
@@ -134,11 +137,11 @@ public final class DistributedIdGenerator {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -181,7 +184,8 @@ public final class DistributedIdGenerator {
         }
 
         /**
-         * Always waits for the cluster.
+         * Returns <code>count</code> consecutive ids. They are higher than the ids of all calls that ended
+         * before. Always waits for the cluster.
          *
          * @param options <code>timeout</code>
          */
@@ -218,11 +222,11 @@ public final class DistributedIdGenerator {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

@@ -8,8 +8,8 @@ import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 
 /**
- * Entries by key, for programs that know etcd: transactions that compare and then write, reads at
- * earlier revisions, and leases.
+ * A key-value store for programs that know etcd. It offers transactions that compare and then write,
+ * reads at earlier revisions, and leases.
  *
  * <p>Keys and values are those of a map, and keys have the order of a sorted map. The whole key space
  * is in one Raft group, so all calls take effect one after the other. Each change has a *revision*, a
@@ -18,9 +18,9 @@ import java.util.concurrent.CompletableFuture;
  *
  * <p>Every earlier revision can be read until the history is compacted: with <code>compact</code>, or
  * automatically with <code>keepHistory</code>. Without either, the history grows with every change.
- * Reading an earlier revision than the oldest one fails with <code>CompactedException</code>, which
- * names the oldest revision. So does reading a revision from before the key space was created, such
- * as one of a deleted key space of the same name.
+ * Reading a compacted revision fails with <code>CompactedException</code>, which names the oldest
+ * readable revision. The same error is raised for a revision from before the key space was created,
+ * for example from a deleted key space of the same name.
  *
  * <p>Use a map where no transactions or earlier revisions are needed: it spreads its load over many
  * groups.
@@ -41,16 +41,17 @@ public final class DistributedKv<K, V> {
     }
 
     /**
-     * A lease of a key space. The entries that were put with it are removed when it ends: up to 150 of
-     * them atomically, more in parts.
+     * A lease of a key space. When it ends, the entries that were put with it are removed. Up to 150
+     * entries are removed atomically, and more entries are removed in several steps.
      *
      * <p>A lease without a time to live lasts as long as this client's session, so the entries show that
      * the program is alive.
      *
      * <p>A lease with a time to live ends that long after the last <code>renew</code>, whatever happens
-     * to this client. After an outage of the cluster, such as a leader change, that time starts again, up
-     * to five minutes. <code>state</code> and <code>lost</code> then say what the last call found, and
-     * <code>remaining</code> is 0: ask <code>info</code>.
+     * to this client. After an outage of the cluster, such as a leader change, the time to live starts
+     * again, but for at most five minutes. For such a lease, <code>state</code> and <code>lost</code>
+     * only reflect the last call, and <code>remaining</code> is always 0. Use <code>info</code> to get
+     * the remaining time.
      *
      * @param options none
      */
@@ -66,7 +67,8 @@ public final class DistributedKv<K, V> {
 
     /**
      * Returns the value of <code>key</code>, or nothing if there is no entry. With <code>revision</code>,
-     * as it was at that revision. Throws UnreadableException if the stored bytes are not a valid value.
+     * returns the value as it was at that revision. Throws UnreadableException if the stored bytes are
+     * not a valid value.
      *
      * @param options <code>revision</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -76,7 +78,7 @@ public final class DistributedKv<K, V> {
 
     /**
      * Returns the entry of <code>key</code> with its revisions and its lease, or nothing. With
-     * <code>revision</code>, as it was at that revision.
+     * <code>revision</code>, returns the entry as it was at that revision.
      *
      * @param options <code>revision</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -133,14 +135,14 @@ public final class DistributedKv<K, V> {
     }
 
     /**
-     * Runs the steps of <code>then</code> if all <code>checks</code> hold, and those of
-     * <code>otherwise</code> if not, atomically. Without checks it runs <code>then</code>.
+     * Atomically runs the steps of <code>then</code> if all <code>checks</code> hold, and the steps of
+     * <code>otherwise</code> if they do not. Without checks it runs <code>then</code>.
      *
      * <p>Steps are <code>Put</code>, <code>Remove</code> and <code>Get</code>, and each sees what the
-     * earlier ones did. A transaction has up to 128 checks and steps, 1 MiB of values and 8 ranges, from
-     * which it reads up to 1,000 entries. It fails with TooLargeException beyond that,
-     * CommandRefusedException if a lease has ended, and OverloadedException for a moment if thousands of
-     * entries of a range were removed just now. Then nothing has changed.
+     * earlier ones did. A transaction may have up to 128 checks and steps, 1 MiB of values and 8 ranges.
+     * It may read up to 1,000 entries from its ranges. Throws TooLargeException beyond these limits, and
+     * CommandRefusedException if a lease has ended. Throws OverloadedException for a short time after
+     * thousands of entries of a range were removed. After any of these errors, nothing has changed.
      *
      * @param options <code>timeout</code>
      */
@@ -153,9 +155,9 @@ public final class DistributedKv<K, V> {
      * of nothing is open. <code>limit</code> is the maximum number of entries to return.
      * <code>reverse</code> begins with the last entry.
      *
-     * <p>All entries are shown as they were at one revision: <code>revision</code>, or that of the first
-     * answer. They are read in pages, so CompactedException is raised if that revision is compacted
-     * meanwhile.
+     * <p>All entries are shown as they were at one revision: <code>revision</code> if given, and
+     * otherwise the revision of the first page. They are read in pages, so CompactedException is raised
+     * if that revision is compacted meanwhile.
      *
      * @param options <code>start</code> (K), <code>end</code> (K), <code>revision</code> (Long),
      * <code>limit</code> (Long), <code>reverse</code> (Boolean), <code>read</code> (ReadLevel),
@@ -190,9 +192,9 @@ public final class DistributedKv<K, V> {
     }
 
     /**
-     * Iterates over the pages of a range, or of a prefix: up to 1,000 keys and entries each, and 256 KiB.
-     * All pages show the same revision, <code>page.position.revision(0)</code>. An empty range has one
-     * page.
+     * Iterates over the pages of a range, or of a prefix. Each page has up to 1,000 pairs of key and
+     * entry, and up to 256 KiB. All pages show the same revision, <code>page.position.revision(0)</code>.
+     * An empty range has one page.
      *
      * @param options <code>start</code> (K), <code>end</code> (K), <code>prefix</code> (K),
      * <code>revision</code> (Long), <code>limit</code> (Long), <code>reverse</code> (Boolean),
@@ -235,8 +237,8 @@ public final class DistributedKv<K, V> {
     }
 
     /**
-     * Returns the number of all entries, or of those in a range or with a prefix, now or at
-     * <code>revision</code>.
+     * Counts the entries: all of them, those in a range, or those with a prefix. With
+     * <code>revision</code>, counts them as they were at that revision.
      *
      * @param options <code>start</code> (K), <code>end</code> (K), <code>prefix</code> (K),
      * <code>revision</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
@@ -250,8 +252,8 @@ public final class DistributedKv<K, V> {
      * atomically, however many there are. Returns whether there were any. Throws InvalidArgumentException
      * without an argument: see <code>clear</code>.
      *
-     * <p>Watches report up to eight entries one by one, and more of them as one <code>rangeRemoved</code>
-     * event.
+     * <p>If at most eight entries are removed, watches get one event for each. Otherwise they get a
+     * single <code>rangeRemoved</code> event.
      *
      * @param options <code>start</code> (K), <code>end</code> (K), <code>prefix</code> (K),
      * <code>timeout</code>
@@ -294,7 +296,7 @@ public final class DistributedKv<K, V> {
     /**
      * Discards the history before <code>revision</code>. Earlier revisions can no longer be read, and no
      * watch can begin there. Does nothing if that history is already discarded. Throws
-     * CommandRefusedException for a later revision than the current one.
+     * CommandRefusedException if <code>revision</code> is in the future.
      *
      * @param options <code>timeout</code>
      */
@@ -326,13 +328,13 @@ public final class DistributedKv<K, V> {
     /**
      * Watches the changes from now on.
      *
-     * <p><code>revision</code> continues after that revision, such as the one at which you have read; 0
-     * begins with the first change. Throws CompactedException if the history begins later or the key
-     * space no longer exists, and BadPositionException if it was deleted and created again since. The
-     * other options are those of a map's <code>watch</code>.
+     * <p>With <code>revision</code>, the watch begins after that revision, for example after the revision
+     * of your last read. 0 begins with the first change. Throws CompactedException if the history begins
+     * later or the key space no longer exists, and BadPositionException if it was deleted and created
+     * again since. The other options are those of a map's <code>watch</code>.
      *
      * <p>Besides a map's events there is <code>rangeRemoved</code>: many entries were removed at once. A
-     * watch of a key or a prefix gets this event only if the range has such keys.
+     * watch of a key or a prefix gets this event only if the range overlaps the watched keys.
      *
      * @param options <code>key</code> (K), <code>prefix</code> (K), <code>revision</code> (Long),
      * <code>position</code> (String), <code>initial</code> (Boolean), <code>previous</code> (Boolean),
@@ -362,11 +364,11 @@ public final class DistributedKv<K, V> {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until the holders have released
-     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-     * another type.
+     * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+     * grant until those holders have released theirs. The deletion of a map or a group waits for those
+     * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+     * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+     * background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -399,7 +401,8 @@ public final class DistributedKv<K, V> {
 
         /**
          * Returns the value of <code>key</code>, or nothing if there is no entry. With <code>revision</code>,
-         * as it was at that revision. Throws UnreadableException if the stored bytes are not a valid value.
+         * returns the value as it was at that revision. Throws UnreadableException if the stored bytes are
+         * not a valid value.
          *
          * @param options <code>revision</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -409,7 +412,7 @@ public final class DistributedKv<K, V> {
 
         /**
          * Returns the entry of <code>key</code> with its revisions and its lease, or nothing. With
-         * <code>revision</code>, as it was at that revision.
+         * <code>revision</code>, returns the entry as it was at that revision.
          *
          * @param options <code>revision</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -466,14 +469,14 @@ public final class DistributedKv<K, V> {
         }
 
         /**
-         * Runs the steps of <code>then</code> if all <code>checks</code> hold, and those of
-         * <code>otherwise</code> if not, atomically. Without checks it runs <code>then</code>.
+         * Atomically runs the steps of <code>then</code> if all <code>checks</code> hold, and the steps of
+         * <code>otherwise</code> if they do not. Without checks it runs <code>then</code>.
          *
          * <p>Steps are <code>Put</code>, <code>Remove</code> and <code>Get</code>, and each sees what the
-         * earlier ones did. A transaction has up to 128 checks and steps, 1 MiB of values and 8 ranges, from
-         * which it reads up to 1,000 entries. It fails with TooLargeException beyond that,
-         * CommandRefusedException if a lease has ended, and OverloadedException for a moment if thousands of
-         * entries of a range were removed just now. Then nothing has changed.
+         * earlier ones did. A transaction may have up to 128 checks and steps, 1 MiB of values and 8 ranges.
+         * It may read up to 1,000 entries from its ranges. Throws TooLargeException beyond these limits, and
+         * CommandRefusedException if a lease has ended. Throws OverloadedException for a short time after
+         * thousands of entries of a range were removed. After any of these errors, nothing has changed.
          *
          * @param options <code>timeout</code>
          */
@@ -482,8 +485,8 @@ public final class DistributedKv<K, V> {
         }
 
         /**
-         * Returns the number of all entries, or of those in a range or with a prefix, now or at
-         * <code>revision</code>.
+         * Counts the entries: all of them, those in a range, or those with a prefix. With
+         * <code>revision</code>, counts them as they were at that revision.
          *
          * @param options <code>start</code> (K), <code>end</code> (K), <code>prefix</code> (K),
          * <code>revision</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
@@ -497,8 +500,8 @@ public final class DistributedKv<K, V> {
          * atomically, however many there are. Returns whether there were any. Throws InvalidArgumentException
          * without an argument: see <code>clear</code>.
          *
-         * <p>Watches report up to eight entries one by one, and more of them as one <code>rangeRemoved</code>
-         * event.
+         * <p>If at most eight entries are removed, watches get one event for each. Otherwise they get a
+         * single <code>rangeRemoved</code> event.
          *
          * @param options <code>start</code> (K), <code>end</code> (K), <code>prefix</code> (K),
          * <code>timeout</code>
@@ -530,7 +533,7 @@ public final class DistributedKv<K, V> {
         /**
          * Discards the history before <code>revision</code>. Earlier revisions can no longer be read, and no
          * watch can begin there. Does nothing if that history is already discarded. Throws
-         * CommandRefusedException for a later revision than the current one.
+         * CommandRefusedException if <code>revision</code> is in the future.
          *
          * @param options <code>timeout</code>
          */
@@ -571,11 +574,11 @@ public final class DistributedKv<K, V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -609,7 +612,8 @@ public final class DistributedKv<K, V> {
 
         /**
          * Returns the value of <code>key</code>, or nothing if there is no entry. With <code>revision</code>,
-         * as it was at that revision. Throws UnreadableException if the stored bytes are not a valid value.
+         * returns the value as it was at that revision. Throws UnreadableException if the stored bytes are
+         * not a valid value.
          *
          * @param options <code>revision</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -624,7 +628,7 @@ public final class DistributedKv<K, V> {
 
         /**
          * Returns the entry of <code>key</code> with its revisions and its lease, or nothing. With
-         * <code>revision</code>, as it was at that revision.
+         * <code>revision</code>, returns the entry as it was at that revision.
          *
          * @param options <code>revision</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -711,14 +715,14 @@ public final class DistributedKv<K, V> {
         }
 
         /**
-         * Runs the steps of <code>then</code> if all <code>checks</code> hold, and those of
-         * <code>otherwise</code> if not, atomically. Without checks it runs <code>then</code>.
+         * Atomically runs the steps of <code>then</code> if all <code>checks</code> hold, and the steps of
+         * <code>otherwise</code> if they do not. Without checks it runs <code>then</code>.
          *
          * <p>Steps are <code>Put</code>, <code>Remove</code> and <code>Get</code>, and each sees what the
-         * earlier ones did. A transaction has up to 128 checks and steps, 1 MiB of values and 8 ranges, from
-         * which it reads up to 1,000 entries. It fails with TooLargeException beyond that,
-         * CommandRefusedException if a lease has ended, and OverloadedException for a moment if thousands of
-         * entries of a range were removed just now. Then nothing has changed.
+         * earlier ones did. A transaction may have up to 128 checks and steps, 1 MiB of values and 8 ranges.
+         * It may read up to 1,000 entries from its ranges. Throws TooLargeException beyond these limits, and
+         * CommandRefusedException if a lease has ended. Throws OverloadedException for a short time after
+         * thousands of entries of a range were removed. After any of these errors, nothing has changed.
          *
          * @param options <code>timeout</code>
          */
@@ -733,8 +737,8 @@ public final class DistributedKv<K, V> {
         }
 
         /**
-         * Returns the number of all entries, or of those in a range or with a prefix, now or at
-         * <code>revision</code>.
+         * Counts the entries: all of them, those in a range, or those with a prefix. With
+         * <code>revision</code>, counts them as they were at that revision.
          *
          * @param options <code>start</code> (K), <code>end</code> (K), <code>prefix</code> (K),
          * <code>revision</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
@@ -755,8 +759,8 @@ public final class DistributedKv<K, V> {
          * atomically, however many there are. Returns whether there were any. Throws InvalidArgumentException
          * without an argument: see <code>clear</code>.
          *
-         * <p>Watches report up to eight entries one by one, and more of them as one <code>rangeRemoved</code>
-         * event.
+         * <p>If at most eight entries are removed, watches get one event for each. Otherwise they get a
+         * single <code>rangeRemoved</code> event.
          *
          * @param options <code>start</code> (K), <code>end</code> (K), <code>prefix</code> (K),
          * <code>timeout</code>
@@ -795,7 +799,7 @@ public final class DistributedKv<K, V> {
         /**
          * Discards the history before <code>revision</code>. Earlier revisions can no longer be read, and no
          * watch can begin there. Does nothing if that history is already discarded. Throws
-         * CommandRefusedException for a later revision than the current one.
+         * CommandRefusedException if <code>revision</code> is in the future.
          *
          * @param options <code>timeout</code>
          */
@@ -844,11 +848,11 @@ public final class DistributedKv<K, V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

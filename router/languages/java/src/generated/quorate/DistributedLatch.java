@@ -9,7 +9,7 @@ import java.util.concurrent.CompletableFuture;
  * started".
  *
  * <p><code>count</code> sets the initial count if this call creates the latch; the default is 1.
- * Another handle must give the same number or none. A latch stays open once its count is 0, until
+ * Another handle must give the same number, or omit it. A latch stays open once its count is 0, until
  * <code>reset</code>.
  */
 public final class DistributedLatch {
@@ -33,7 +33,7 @@ public final class DistributedLatch {
      * Waits until the count is 0.
      *
      * <p>Throws SessionLostException if the lease is lost while waiting, and OverloadedException if too
-     * many calls wait. A cancelled call leaves nothing behind, which may take up to a second.
+     * many calls wait. If the call is cancelled, its waiter is removed within a second.
      *
      * @param options <code>timeout</code>
      */
@@ -52,9 +52,10 @@ public final class DistributedLatch {
 
     /**
      * Changes the initial count, which <code>reset</code> restores. A latch that was counted down or
-     * reset keeps its current count until then.
+     * reset keeps its current count until the next reset.
      *
-     * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
+     * <p>Handles that were opened with the new count, or with an earlier count, keep working. Needs
+     * feature level 13.
      *
      * @param options <code>timeout</code>
      */
@@ -84,11 +85,11 @@ public final class DistributedLatch {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until the holders have released
-     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-     * another type.
+     * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+     * grant until those holders have released theirs. The deletion of a map or a group waits for those
+     * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+     * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+     * background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -133,7 +134,7 @@ public final class DistributedLatch {
          * Waits until the count is 0.
          *
          * <p>Throws SessionLostException if the lease is lost while waiting, and OverloadedException if too
-         * many calls wait. A cancelled call leaves nothing behind, which may take up to a second.
+         * many calls wait. If the call is cancelled, its waiter is removed within a second.
          *
          * @param options <code>timeout</code>
          */
@@ -152,9 +153,10 @@ public final class DistributedLatch {
 
         /**
          * Changes the initial count, which <code>reset</code> restores. A latch that was counted down or
-         * reset keeps its current count until then.
+         * reset keeps its current count until the next reset.
          *
-         * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
+         * <p>Handles that were opened with the new count, or with an earlier count, keep working. Needs
+         * feature level 13.
          *
          * @param options <code>timeout</code>
          */
@@ -184,11 +186,11 @@ public final class DistributedLatch {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -237,7 +239,7 @@ public final class DistributedLatch {
          * Waits until the count is 0.
          *
          * <p>Throws SessionLostException if the lease is lost while waiting, and OverloadedException if too
-         * many calls wait. A cancelled call leaves nothing behind, which may take up to a second.
+         * many calls wait. If the call is cancelled, its waiter is removed within a second.
          *
          * @param options <code>timeout</code>
          */
@@ -262,9 +264,10 @@ public final class DistributedLatch {
 
         /**
          * Changes the initial count, which <code>reset</code> restores. A latch that was counted down or
-         * reset keeps its current count until then.
+         * reset keeps its current count until the next reset.
          *
-         * <p>Handles that name this value or an earlier one keep working. Needs feature level 13.
+         * <p>Handles that were opened with the new count, or with an earlier count, keep working. Needs
+         * feature level 13.
          *
          * @param options <code>timeout</code>
          */
@@ -300,11 +303,11 @@ public final class DistributedLatch {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

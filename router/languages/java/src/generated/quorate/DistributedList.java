@@ -8,9 +8,10 @@ import java.util.concurrent.CompletableFuture;
 /**
  * Elements by index, shared by all clients.
  *
- * <p>Elements are values like a map's. Indexes are Python's: from 0, and below 0 from the end. Each
- * call is atomic, and access by index is fast in a list of millions, too. Other clients may insert
- * and remove elements at any time, so an index that you learned earlier may now be another element's.
+ * <p>Elements can be the same values as in a map. Indexes work as in Python: they start at 0, and
+ * negative indexes count from the end. Each call is atomic. Access by index is fast even with
+ * millions of elements. Other clients may insert and remove elements at any time, so an index that
+ * you learned earlier may now refer to another element.
  *
  * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
  * the session lives, a write takes effect exactly once, however often the client has to send it.
@@ -45,8 +46,8 @@ public final class DistributedList<V> {
     }
 
     /**
-     * Appends the values in their order. A command appends up to 200 values and 1 MiB and is atomic. If
-     * the call fails, the first commands may have taken effect.
+     * Appends the values in their order. The call is split into commands. Each command atomically appends
+     * up to 200 values and 1 MiB. If the call fails, the first commands may have taken effect.
      *
      * @param options <code>timeout</code>
      */
@@ -129,9 +130,9 @@ public final class DistributedList<V> {
 
     /**
      * Iterates over the elements from <code>start</code> up to but not including <code>stop</code>
-     * (absent: to the end). Both count from 0. Each page of up to 1,000 elements and 256 KiB is read
-     * atomically. If other clients insert or remove elements meanwhile, some elements may come twice or
-     * not at all.
+     * (absent: to the end). Neither index may be negative. Each page of up to 1,000 elements and 256 KiB
+     * is read atomically. If other clients insert or remove elements meanwhile, some elements may come
+     * twice or not at all.
      *
      * @param options <code>start</code> (Long), <code>stop</code> (Long), <code>read</code> (ReadLevel),
      * <code>timeout</code>
@@ -146,12 +147,12 @@ public final class DistributedList<V> {
 
     /**
      * Watches the changes from now on. Their kinds are <code>inserted</code>, <code>put</code>
-     * (replaced), <code>removed</code> and <code>cleared</code>; an event's key is the index at that
-     * moment. The options are those of <code>watch</code>.
+     * (replaced), <code>removed</code> and <code>cleared</code>; an event's key is the element's index at
+     * the time of the change. The options are those of <code>watch</code>.
      *
-     * <p>With <code>initial</code>, the elements come first, as <code>listed</code> events. Changes among
-     * those that are already listed may come in between. So a copy stays correct if it applies each event
-     * at its index, and treats <code>listed</code> like <code>inserted</code>.
+     * <p>With <code>initial</code>, the elements come first, as <code>listed</code> events. Changes to
+     * elements that are already listed may come in between. So a local copy of the list stays correct if
+     * you apply each event at its index, and treat <code>listed</code> like <code>inserted</code>.
      *
      * @param options <code>position</code> (String), <code>initial</code> (Boolean),
      * <code>previous</code> (Boolean), <code>progress</code> (Boolean), <code>timeout</code>
@@ -177,11 +178,11 @@ public final class DistributedList<V> {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until the holders have released
-     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-     * another type.
+     * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+     * grant until those holders have released theirs. The deletion of a map or a group waits for those
+     * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+     * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+     * background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -232,8 +233,8 @@ public final class DistributedList<V> {
         }
 
         /**
-         * Appends the values in their order. A command appends up to 200 values and 1 MiB and is atomic. If
-         * the call fails, the first commands may have taken effect.
+         * Appends the values in their order. The call is split into commands. Each command atomically appends
+         * up to 200 values and 1 MiB. If the call fails, the first commands may have taken effect.
          *
          * @param options <code>timeout</code>
          */
@@ -326,11 +327,11 @@ public final class DistributedList<V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -389,8 +390,8 @@ public final class DistributedList<V> {
         }
 
         /**
-         * Appends the values in their order. A command appends up to 200 values and 1 MiB and is atomic. If
-         * the call fails, the first commands may have taken effect.
+         * Appends the values in their order. The call is split into commands. Each command atomically appends
+         * up to 200 values and 1 MiB. If the call fails, the first commands may have taken effect.
          *
          * @param options <code>timeout</code>
          */
@@ -512,11 +513,11 @@ public final class DistributedList<V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

@@ -9,12 +9,12 @@ import java.util.concurrent.CompletableFuture;
  * first served.
  *
  * <p>Only the fencing token, <code>grant.token</code>, protects a resource outside the cluster: send
- * it along, and have the resource reject lower tokens. For co-located data, write in a transaction
- * with the grant's <code>check</code>.
+ * the token with each request, and make the resource reject tokens below the highest that it has
+ * seen. For co-located data, write in a transaction with the grant's <code>check</code>.
  *
  * <p><code>delay</code> protects resources that do not check tokens: if the client's session ends
- * before the release, the lock stays closed for this many seconds. A partitioned client has that time
- * to notice.
+ * before the release, the lock stays closed for this many seconds. That gives a partitioned client
+ * time to notice that it has lost the lock.
  *
  * <p>The cluster removes a lock 30 to 60 seconds after its last use. Handles keep working and tokens
  * keep growing; only listings, <code>exists</code> and positions show the removal.
@@ -36,8 +36,8 @@ public final class DistributedLock {
     }
 
     /**
-     * Returns how many calls wait for the lock. Calls of a client that is gone count until its session
-     * ends.
+     * Returns the number of calls that are waiting for the lock. The calls of a disconnected client are
+     * counted until its session ends.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -57,11 +57,11 @@ public final class DistributedLock {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until the holders have released
-     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-     * another type.
+     * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+     * grant until those holders have released theirs. The deletion of a map or a group waits for those
+     * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+     * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+     * background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -125,8 +125,8 @@ public final class DistributedLock {
         }
 
         /**
-         * Returns how many calls wait for the lock. Calls of a client that is gone count until its session
-         * ends.
+         * Returns the number of calls that are waiting for the lock. The calls of a disconnected client are
+         * counted until its session ends.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -146,11 +146,11 @@ public final class DistributedLock {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -218,8 +218,8 @@ public final class DistributedLock {
         }
 
         /**
-         * Returns how many calls wait for the lock. Calls of a client that is gone count until its session
-         * ends.
+         * Returns the number of calls that are waiting for the lock. The calls of a disconnected client are
+         * counted until its session ends.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -243,11 +243,11 @@ public final class DistributedLock {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

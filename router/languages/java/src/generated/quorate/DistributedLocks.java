@@ -7,12 +7,12 @@ import java.util.concurrent.CompletableFuture;
 /**
  * Several locks, acquired all or none.
  *
- * <p>Every client acquires them in the order of their names, whatever the order in the call, so
- * callers never wait for each other in a circle. While a call waits for one lock, it holds those
- * before it. Programs that hold one of them and then acquire another by itself must keep to that
- * order, too.
+ * <p>Every client acquires the locks in the order of their names, whatever the order in the call, so
+ * callers never wait for each other in a circle. While a call waits for one lock, it holds the locks
+ * whose names sort earlier. A program that acquires several of these locks in separate calls must use
+ * the same order.
  *
- * <p>They are the same locks as those of <code>client.lock</code>.
+ * <p>A name refers to the same lock here as in <code>client.lock</code>.
  */
 public final class DistributedLocks {
     final Request.Target target;

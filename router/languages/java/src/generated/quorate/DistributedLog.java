@@ -12,16 +12,16 @@ import java.util.concurrent.CompletableFuture;
  * An append-only sequence of entries, which all clients can read any number of times.
  *
  * <p>An entry has an index, from 0, which never changes. <code>read</code> reads the existing
- * entries, and <code>tail</code> also follows new entries. <code>consume</code> does so for a named
- * consumer, whose position the cluster remembers: after a restart of the program, or of the whole
- * cluster, it resumes where it stopped.
+ * entries, and <code>tail</code> also follows new entries. <code>consume</code> follows the log as a
+ * named consumer, whose position the cluster remembers. After a restart of the program, or of the
+ * whole cluster, the consumer resumes where it stopped.
  *
  * <p>A log grows until it is trimmed: <code>retain</code> limits the number, the size or the age of
- * the entries, and <code>trim</code> removes the first ones. Neither waits for slow consumers. A
- * consumer that has missed entries fails with <code>EntriesMissedException</code>, which says how
- * many, and can then continue.
+ * the entries, and <code>trim</code> removes the oldest entries. Neither waits for slow consumers. A
+ * consumer that has missed entries fails with <code>EntriesMissedException</code> with the number of
+ * missed entries. The consumer can then continue.
  *
- * <p>Values are like a map's. Every call waits for the cluster and fails with
+ * <p>A log accepts the same values as a map. Every call waits for the cluster and fails with
  * <code>QuorateError</code> if that fails. <code>read</code> sets the consistency level of a read;
  * the default is the handle's.
  */
@@ -44,8 +44,8 @@ public final class DistributedLog<V> {
     }
 
     /**
-     * Appends the entries in their order and returns their indexes. A command appends up to 200 entries
-     * and 1 MiB, either all of them, consecutively, or none.
+     * Appends the entries in order and returns their indexes. The entries are sent in commands of up to
+     * 200 entries and 1 MiB. Each command is atomic, and its entries get consecutive indexes.
      *
      * @param options <code>timeout</code>
      */
@@ -63,9 +63,10 @@ public final class DistributedLog<V> {
     }
 
     /**
-     * Iterates over the entries from the index <code>from</code> to the end. Begins with the first entry
-     * that is left if <code>from</code> is removed. Throws EntriesMissedException if entries are removed
-     * meanwhile, and DeletedException if the log is deleted and written again.
+     * Iterates over the entries from the index <code>from</code> to the end. If the entry at
+     * <code>from</code> was removed, iteration begins with the oldest remaining entry. Throws
+     * EntriesMissedException if unread entries are removed during the iteration, and DeletedException if
+     * the log is deleted and written again.
      *
      * @param options <code>from</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -78,9 +79,9 @@ public final class DistributedLog<V> {
 
     /**
      * Iterates over the entries like <code>read</code>, and then waits for new entries as they are
-     * appended. Throws EntriesMissedException if it reads too slowly, CompactedException if the cluster
-     * is restored from a backup, and DeletedException if the log is deleted, at the latest when it is
-     * written again.
+     * appended. Throws EntriesMissedException if entries are removed before they are read, and
+     * CompactedException if the cluster is restored from a backup. Throws DeletedException if the log is
+     * deleted; that error may come only when the log is written again.
      *
      * <p>If <code>from</code> is absent, it yields only entries that are appended after the loop has
      * begun, which may be later than this call.
@@ -97,10 +98,10 @@ public final class DistributedLog<V> {
      * Follows the log like <code>tail</code>, starting at a consumer's saved position. A new consumer
      * starts at <code>from</code>.
      *
-     * <p>Asking for the next entry means that the last one is done. The position is saved whenever the
-     * consumer has read everything, and after 100 entries. So a consumer that stops gets up to 100
-     * entries again; <code>save</code> saves an exact position. Use one consumer of a name at a time, for
-     * example under a lock: two of them both get every entry.
+     * <p>Asking for the next entry marks the previous entry as done. The position is saved whenever the
+     * consumer has read everything, and after every 100 entries. So a restarted consumer may get up to
+     * 100 entries again; <code>save</code> saves an exact position. Run only one consumer with a given
+     * name at a time, for example under a lock. Two consumers with the same name both get every entry.
      *
      * <p>Throws EntriesMissedException once if entries were removed unread. Iterate again to continue
      * after them. If the cluster is restored from a backup, the consumer resumes at the position that was
@@ -116,9 +117,9 @@ public final class DistributedLog<V> {
     }
 
     /**
-     * Saves the index of the next entry that a consumer wants. An index below the saved one is ignored,
-     * unless <code>back</code> is true: then the consumer gets entries again. Stop the consumer first, or
-     * it overwrites this position.
+     * Saves a consumer's position: the index of the next entry that it wants. An index below the saved
+     * position is ignored, unless <code>back</code> is true. With <code>back</code>, the consumer gets
+     * entries again. Stop the consumer first, or it overwrites this position.
      *
      * @param options <code>back</code> (Boolean), <code>timeout</code>
      */
@@ -174,10 +175,10 @@ public final class DistributedLog<V> {
     }
 
     /**
-     * Sets the log's retention limits: a number of entries, the size of their values in bytes, and their
-     * age in seconds. nothing means no limit. The first entries are removed when one of these is
+     * Sets the log's retention limits: the number of entries, the total size of their values in bytes,
+     * and their age in seconds. nothing means no limit. The oldest entries are removed when any limit is
      * exceeded. Size and age may be exceeded by 3 % for a while, and the size limit never removes the
-     * last entry.
+     * newest entry.
      *
      * @param options <code>entries</code> (Long), <code>size</code> (Long), <code>age</code> (Duration),
      * <code>timeout</code>
@@ -205,9 +206,9 @@ public final class DistributedLog<V> {
     }
 
     /**
-     * Watches the changes from now on. An entry that is appended is <code>put</code>, with its index as
-     * key. <code>trimmed</code> means that the entries before the event's key are removed. The options
-     * are those of <code>watch</code>.
+     * Watches the changes from now on. Each appended entry is a <code>put</code> event, whose key is the
+     * entry's index. A <code>trimmed</code> event means that the entries before the event's key are
+     * removed. The options are those of <code>watch</code>.
      *
      * @param options <code>position</code> (String), <code>initial</code> (Boolean),
      * <code>progress</code> (Boolean), <code>timeout</code>
@@ -232,11 +233,11 @@ public final class DistributedLog<V> {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until the holders have released
-     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-     * another type.
+     * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+     * grant until those holders have released theirs. The deletion of a map or a group waits for those
+     * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+     * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+     * background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -277,8 +278,8 @@ public final class DistributedLog<V> {
         }
 
         /**
-         * Appends the entries in their order and returns their indexes. A command appends up to 200 entries
-         * and 1 MiB, either all of them, consecutively, or none.
+         * Appends the entries in order and returns their indexes. The entries are sent in commands of up to
+         * 200 entries and 1 MiB. Each command is atomic, and its entries get consecutive indexes.
          *
          * @param options <code>timeout</code>
          */
@@ -296,9 +297,9 @@ public final class DistributedLog<V> {
         }
 
         /**
-         * Saves the index of the next entry that a consumer wants. An index below the saved one is ignored,
-         * unless <code>back</code> is true: then the consumer gets entries again. Stop the consumer first, or
-         * it overwrites this position.
+         * Saves a consumer's position: the index of the next entry that it wants. An index below the saved
+         * position is ignored, unless <code>back</code> is true. With <code>back</code>, the consumer gets
+         * entries again. Stop the consumer first, or it overwrites this position.
          *
          * @param options <code>back</code> (Boolean), <code>timeout</code>
          */
@@ -343,10 +344,10 @@ public final class DistributedLog<V> {
         }
 
         /**
-         * Sets the log's retention limits: a number of entries, the size of their values in bytes, and their
-         * age in seconds. nothing means no limit. The first entries are removed when one of these is
+         * Sets the log's retention limits: the number of entries, the total size of their values in bytes,
+         * and their age in seconds. nothing means no limit. The oldest entries are removed when any limit is
          * exceeded. Size and age may be exceeded by 3 % for a while, and the size limit never removes the
-         * last entry.
+         * newest entry.
          *
          * @param options <code>entries</code> (Long), <code>size</code> (Long), <code>age</code> (Duration),
          * <code>timeout</code>
@@ -385,11 +386,11 @@ public final class DistributedLog<V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -434,8 +435,8 @@ public final class DistributedLog<V> {
         }
 
         /**
-         * Appends the entries in their order and returns their indexes. A command appends up to 200 entries
-         * and 1 MiB, either all of them, consecutively, or none.
+         * Appends the entries in order and returns their indexes. The entries are sent in commands of up to
+         * 200 entries and 1 MiB. Each command is atomic, and its entries get consecutive indexes.
          *
          * @param options <code>timeout</code>
          */
@@ -459,9 +460,9 @@ public final class DistributedLog<V> {
         }
 
         /**
-         * Saves the index of the next entry that a consumer wants. An index below the saved one is ignored,
-         * unless <code>back</code> is true: then the consumer gets entries again. Stop the consumer first, or
-         * it overwrites this position.
+         * Saves a consumer's position: the index of the next entry that it wants. An index below the saved
+         * position is ignored, unless <code>back</code> is true. With <code>back</code>, the consumer gets
+         * entries again. Stop the consumer first, or it overwrites this position.
          *
          * @param options <code>back</code> (Boolean), <code>timeout</code>
          */
@@ -521,10 +522,10 @@ public final class DistributedLog<V> {
         }
 
         /**
-         * Sets the log's retention limits: a number of entries, the size of their values in bytes, and their
-         * age in seconds. nothing means no limit. The first entries are removed when one of these is
+         * Sets the log's retention limits: the number of entries, the total size of their values in bytes,
+         * and their age in seconds. nothing means no limit. The oldest entries are removed when any limit is
          * exceeded. Size and age may be exceeded by 3 % for a while, and the size limit never removes the
-         * last entry.
+         * newest entry.
          *
          * @param options <code>entries</code> (Long), <code>size</code> (Long), <code>age</code> (Duration),
          * <code>timeout</code>
@@ -574,11 +575,11 @@ public final class DistributedLog<V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

@@ -8,11 +8,11 @@ import java.util.concurrent.CompletableFuture;
 /**
  * A replicated state machine of your own class; see <code>StateMachine</code>.
  *
- * <p><code>kind</code> is the class, or its name, which stands for its version 1;
- * <code>"Seats:2"</code> selects version 2. The nodes must have loaded the class: <code>quorate serve
- * --machine MODULE</code>. The first call creates the machine. With a class of a higher version than
- * the machine's, the first command upgrades it, once all nodes know that version. Without
- * <code>kind</code> you use the machine as it is.
+ * <p><code>kind</code> is the class or its name. A plain name means version 1; <code>"Seats:2"</code>
+ * selects version 2. The nodes must have loaded the class: <code>quorate serve --machine
+ * MODULE</code>. The first call creates the machine. If <code>kind</code> has a higher version than
+ * the machine, the first command upgrades the machine, provided that all nodes have loaded that
+ * version. Without <code>kind</code>, calls use the machine's current class and version.
  *
  * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
  * the session lives, a command takes effect exactly once, however often the client has to send it.
@@ -41,9 +41,9 @@ public final class DistributedMachine<K, V> {
 
     /**
      * Returns the result of the query with this name, or nothing if the machine does not exist. Throws
-     * UpgradeNeededException if the machine runs an older version than <code>kind</code>, and that class
-     * says <code>version=</code>. With <code>autoUpgrade</code>, it upgrades the machine instead, which
-     * needs the right to write.
+     * UpgradeNeededException if the machine runs an older version than <code>kind</code>, and
+     * <code>kind</code> is declared with <code>version=</code>. With <code>autoUpgrade</code>, the call
+     * upgrades the machine instead of raising, which needs the right to write.
      *
      * @param options <code>read</code> (ReadLevel), <code>autoUpgrade</code> (Boolean),
      * <code>timeout</code>
@@ -53,8 +53,9 @@ public final class DistributedMachine<K, V> {
     }
 
     /**
-     * Converts the machine to the version of <code>kind</code>, as its next command would. Returns the
-     * version that it runs now, which may be a later one. Needs feature level 15.
+     * Converts the machine to the version of <code>kind</code>, as the handle's next command would.
+     * Returns the version that the machine runs now, which may be later than <code>kind</code>. Needs
+     * feature level 15.
      *
      * @param options <code>timeout</code>
      */
@@ -84,9 +85,9 @@ public final class DistributedMachine<K, V> {
     }
 
     /**
-     * Runs a failed timer or hook again, after an upgrade to the version of <code>kind</code>. Returns
-     * false if no failed call has this id. If the call fails again, it stays in the list of failed calls,
-     * and this method raises its error.
+     * Upgrades the machine to the version of <code>kind</code> if necessary, and then runs a failed timer
+     * or hook again. Returns false if no failed call has this id. If the call fails again, it stays in
+     * the list of failed calls, and this method raises its error.
      *
      * @param options <code>timeout</code>
      */
@@ -131,11 +132,11 @@ public final class DistributedMachine<K, V> {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until the holders have released
-     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-     * another type.
+     * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+     * grant until those holders have released theirs. The deletion of a map or a group waits for those
+     * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+     * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+     * background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -177,9 +178,9 @@ public final class DistributedMachine<K, V> {
 
         /**
          * Returns the result of the query with this name, or nothing if the machine does not exist. Throws
-         * UpgradeNeededException if the machine runs an older version than <code>kind</code>, and that class
-         * says <code>version=</code>. With <code>autoUpgrade</code>, it upgrades the machine instead, which
-         * needs the right to write.
+         * UpgradeNeededException if the machine runs an older version than <code>kind</code>, and
+         * <code>kind</code> is declared with <code>version=</code>. With <code>autoUpgrade</code>, the call
+         * upgrades the machine instead of raising, which needs the right to write.
          *
          * @param options <code>read</code> (ReadLevel), <code>autoUpgrade</code> (Boolean),
          * <code>timeout</code>
@@ -189,8 +190,9 @@ public final class DistributedMachine<K, V> {
         }
 
         /**
-         * Converts the machine to the version of <code>kind</code>, as its next command would. Returns the
-         * version that it runs now, which may be a later one. Needs feature level 15.
+         * Converts the machine to the version of <code>kind</code>, as the handle's next command would.
+         * Returns the version that the machine runs now, which may be later than <code>kind</code>. Needs
+         * feature level 15.
          *
          * @param options <code>timeout</code>
          */
@@ -208,9 +210,9 @@ public final class DistributedMachine<K, V> {
         }
 
         /**
-         * Runs a failed timer or hook again, after an upgrade to the version of <code>kind</code>. Returns
-         * false if no failed call has this id. If the call fails again, it stays in the list of failed calls,
-         * and this method raises its error.
+         * Upgrades the machine to the version of <code>kind</code> if necessary, and then runs a failed timer
+         * or hook again. Returns false if no failed call has this id. If the call fails again, it stays in
+         * the list of failed calls, and this method raises its error.
          *
          * @param options <code>timeout</code>
          */
@@ -239,11 +241,11 @@ public final class DistributedMachine<K, V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -290,9 +292,9 @@ public final class DistributedMachine<K, V> {
 
         /**
          * Returns the result of the query with this name, or nothing if the machine does not exist. Throws
-         * UpgradeNeededException if the machine runs an older version than <code>kind</code>, and that class
-         * says <code>version=</code>. With <code>autoUpgrade</code>, it upgrades the machine instead, which
-         * needs the right to write.
+         * UpgradeNeededException if the machine runs an older version than <code>kind</code>, and
+         * <code>kind</code> is declared with <code>version=</code>. With <code>autoUpgrade</code>, the call
+         * upgrades the machine instead of raising, which needs the right to write.
          *
          * @param options <code>read</code> (ReadLevel), <code>autoUpgrade</code> (Boolean),
          * <code>timeout</code>
@@ -308,8 +310,9 @@ public final class DistributedMachine<K, V> {
         }
 
         /**
-         * Converts the machine to the version of <code>kind</code>, as its next command would. Returns the
-         * version that it runs now, which may be a later one. Needs feature level 15.
+         * Converts the machine to the version of <code>kind</code>, as the handle's next command would.
+         * Returns the version that the machine runs now, which may be later than <code>kind</code>. Needs
+         * feature level 15.
          *
          * @param options <code>timeout</code>
          */
@@ -331,9 +334,9 @@ public final class DistributedMachine<K, V> {
         }
 
         /**
-         * Runs a failed timer or hook again, after an upgrade to the version of <code>kind</code>. Returns
-         * false if no failed call has this id. If the call fails again, it stays in the list of failed calls,
-         * and this method raises its error.
+         * Upgrades the machine to the version of <code>kind</code> if necessary, and then runs a failed timer
+         * or hook again. Returns false if no failed call has this id. If the call fails again, it stays in
+         * the list of failed calls, and this method raises its error.
          *
          * @param options <code>timeout</code>
          */
@@ -368,11 +371,11 @@ public final class DistributedMachine<K, V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

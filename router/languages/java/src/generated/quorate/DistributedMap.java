@@ -24,14 +24,14 @@ import java.util.function.UnaryOperator;
  * return an <code>UnreadableException</code> in place of the value or key. Such an entry can be
  * removed, and its value replaced, like any other.
  *
- * <p>A map has 16 partitions, unless <code>partitions</code> (1 to 1,024) or <code>pinned</code>
- * (one) says otherwise when it is created. Each entry lives in one of them, by its key's hash. Calls
- * about one entry are linearizable. A call about several entries is atomic within a partition at
- * most.
+ * <p>A map has 16 partitions by default. When the map is created, <code>partitions</code> can choose
+ * from 1 to 1,024, and <code>pinned</code> chooses a single partition. The hash of an entry's key
+ * selects its partition. Calls about one entry are linearizable. A call about several entries is
+ * atomic within a partition at most.
  *
- * <p><code>ttl</code> is a time to live in seconds, above 0. It counts by the cluster's replicated
- * time: an entry never expires early, but may be seen a little longer. That time stands still while
- * the cluster is down.
+ * <p><code>ttl</code> is a time to live in seconds, above 0. It is measured on the cluster's
+ * replicated clock. An entry never expires early, but may stay visible a little longer. That clock
+ * stands still while the cluster is down.
  *
  * <p>An entry put with <code>session=true</code> lives as long as this client's session. It
  * disappears for all clients when this client is closed or loses its lease with the entry's group;
@@ -110,9 +110,9 @@ public final class DistributedMap<K, V> {
     /**
      * Returns whether the entry's value has <code>revision</code>, where 0 means that there is no entry.
      *
-     * <p>As a step of a transaction, it fails the transaction if the revision differs. That makes the
-     * other steps conditional on an entry that was only read. It changes nothing, causes no event, and
-     * needs only the right to read. Needs feature level 15.
+     * <p>As a step of a transaction, it fails the transaction if the revision differs. So the other steps
+     * can depend on an entry that the transaction does not write. The check changes nothing, causes no
+     * event, and needs only the right to read. Needs feature level 15.
      *
      * @param options <code>timeout</code>
      */
@@ -142,8 +142,8 @@ public final class DistributedMap<K, V> {
     }
 
     /**
-     * Sets the entry if there is none. Returns whether it did. <code>keepLifetime</code> makes no
-     * difference.
+     * Sets the entry if the key has no entry yet. Returns whether it did. <code>keepLifetime</code> has
+     * no effect here.
      *
      * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
      * <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -163,11 +163,12 @@ public final class DistributedMap<K, V> {
     }
 
     /**
-     * Sets the entry to <code>updated</code> if there is one and its value is <code>old</code>. Returns
-     * whether it did. Both values together may have 1 MiB encoded.
+     * Sets the entry to <code>updated</code> if it exists and its value is <code>old</code>. Returns
+     * whether it did. The two encoded values together may have at most 1 MiB.
      *
-     * <p>It finds an equal value in any stored form, such as a dict in another order. If the stored bytes
-     * differ from the encoding of <code>old</code>, the call can take two more round trips.
+     * <p>An equal value matches even if it is stored in another form, such as a dict with its keys in
+     * another order. If the stored bytes differ from the encoding of <code>old</code>, the call can take
+     * two more round trips.
      *
      * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
      * <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -177,8 +178,9 @@ public final class DistributedMap<K, V> {
     }
 
     /**
-     * Removes the entry if there is one. With <code>value</code> or <code>revision</code>, only if the
-     * entry has them. Returns whether it did. Values are compared as by <code>compareAndSet</code>.
+     * Removes the entry, and returns whether it did. If <code>value</code> or <code>revision</code> is
+     * given, the entry is removed only if it has that value or revision. Values are compared as by
+     * <code>compareAndSet</code>.
      *
      * @param options <code>revision</code> (Long), <code>value</code> (V), <code>timeout</code>
      */
@@ -212,8 +214,8 @@ public final class DistributedMap<K, V> {
      * Lets the entry expire <code>ttl</code> seconds from now, or never with
      * <code>Quorate.FOREVER</code>, and keeps its value. Returns false if there is no entry.
      *
-     * <p>The entry gets a new revision, watches report a <code>put</code>, and an entry of a session no
-     * longer ends with it.
+     * <p>The entry gets a new revision, watches report a <code>put</code>, and an entry that was bound to
+     * a session becomes independent of that session.
      *
      * @param ttl <code>Quorate.FOREVER</code>: never.
      *
@@ -225,13 +227,13 @@ public final class DistributedMap<K, V> {
 
     /**
      * Adds <code>n</code>, which may be negative, to the entry's int and returns the sum. A missing entry
-     * counts as 0; without <code>create</code> it fails with NotFoundException. Throws
-     * InvalidArgumentException if the value is not an int, and OverflowRefusedException if the sum is
-     * beyond 64 bits; then nothing changes.
+     * counts as 0. If <code>create</code> is false, a missing entry fails with NotFoundException instead.
+     * Throws InvalidArgumentException if the value is not an int, and OverflowRefusedException if the sum
+     * is beyond 64 bits; then nothing changes.
      *
-     * <p>Without <code>ttl</code> or <code>session</code>, the entry keeps its expiry or session.
-     * <code>ttl</code> starts again with each call. For a rate limit, add <code>keepLifetime</code>: then
-     * only the call that creates the entry starts it.
+     * <p>Without <code>ttl</code> or <code>session</code>, the entry keeps its expiry or session. Each
+     * call with <code>ttl</code> restarts the time to live. For a rate limit, add
+     * <code>keepLifetime</code>: then the time to live is set only by the call that creates the entry.
      *
      * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>ttl</code> (Duration),
      * <code>session</code> (Boolean), <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -241,9 +243,9 @@ public final class DistributedMap<K, V> {
     }
 
     /**
-     * Adds 1 to the entry's int, unless the entry has counted <code>member</code> before. So it counts
-     * the parts of a job that are done, even if a part reports twice. A member is a str, bytes or int,
-     * like a key.
+     * Adds 1 to the entry's int, unless the entry has counted <code>member</code> before. For example, it
+     * can count the finished parts of a job correctly even if a part reports twice. A member is a str,
+     * bytes or int, like a key.
      *
      * <p>A missing entry counts as 0. A new member sets the entry's lifetime as <code>increment</code>
      * does. The entry forgets its members when it is removed, expires or is put again. Throws
@@ -269,8 +271,9 @@ public final class DistributedMap<K, V> {
     }
 
     /**
-     * Waits until at least one key no longer has the revision that is given for it, where 0 means no
-     * entry. Returns the keys that it found changed, each with its entry, or nothing if that is gone.
+     * Waits until at least one key's revision differs from the revision given in <code>revisions</code>.
+     * Revision 0 means that the key has no entry. Returns each changed key with its entry, or with
+     * nothing if the entry is gone.
      *
      * <p>It returns at once if a key has changed already, so no change between two calls is missed. It
      * watches keys as <code>waitFor</code> does.
@@ -300,8 +303,8 @@ public final class DistributedMap<K, V> {
     }
 
     /**
-     * Returns the values of those <code>keys</code> that have entries. Each page of up to 1,000 keys and
-     * 256 KiB of one partition is read atomically.
+     * Returns the values of the <code>keys</code> that have entries. The keys are read in pages, and each
+     * page is read atomically. A page holds up to 1,000 keys and 256 KiB from one partition.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -310,9 +313,9 @@ public final class DistributedMap<K, V> {
     }
 
     /**
-     * Sets all these entries, many in one command. A command sets up to 160 entries and 1 MiB of one
-     * partition, and is atomic. With <code>session</code> or <code>keepLifetime</code>, it sets up to 80.
-     * If the call fails, some commands may have taken effect.
+     * Sets all these entries, in batches. Each batch is one atomic command, and holds up to 160 entries
+     * and 1 MiB for one partition. With <code>session</code> or <code>keepLifetime</code>, a batch holds
+     * up to 80 entries. If the call fails, some batches may have taken effect.
      *
      * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
      * <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -322,9 +325,10 @@ public final class DistributedMap<K, V> {
     }
 
     /**
-     * Iterates over keys and values, in no particular order. Each page of up to 1,000 entries and 256 KiB
-     * of one partition is read atomically. An entry that exists throughout comes exactly once; one that
-     * is put or removed meanwhile may be missing.
+     * Iterates over keys and values, in no particular order. The entries are read in pages, and each page
+     * is read atomically. A page holds up to 1,000 entries and 256 KiB from one partition. An entry that
+     * exists during the whole iteration is yielded exactly once. An entry that is put or removed
+     * meanwhile may be missing.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -359,8 +363,8 @@ public final class DistributedMap<K, V> {
     /**
      * Watches the changes from now on.
      *
-     * <p>- <code>key</code> or <code>prefix</code> limit the events to a key, or to keys of that type
-     * with this prefix. Events that concern all keys always come.
+     * <p>- <code>key</code> or <code>prefix</code> limit the events to a key, or to keys that have the
+     * prefix's type and start with the prefix. Events that concern all keys always come.
      *
      * <p>- <code>position</code> continues where another watch stopped, or after what a client has seen.
      *
@@ -369,11 +373,12 @@ public final class DistributedMap<K, V> {
      *
      * <p>- <code>previous</code> adds the values that were replaced.
      *
-     * <p>- <code>progress</code> adds a <code>progress</code> event after the listing, even if that is
-     * empty, and, at most once a second, when <code>position</code> has moved on without an event.
+     * <p>- <code>progress</code> adds a <code>progress</code> event after the listing, even if the
+     * listing is empty. It also adds one, at most once a second, when <code>position</code> has advanced
+     * without an event.
      *
-     * <p>A watch does not create the primitive. If there is none, it waits for its creation and begins
-     * with the first event.
+     * <p>A watch does not create the primitive. If the primitive does not exist, the watch waits until it
+     * is created, and begins with the first event.
      *
      * @param options <code>key</code> (K), <code>prefix</code> (K), <code>position</code> (String),
      * <code>initial</code> (Boolean), <code>previous</code> (Boolean), <code>progress</code> (Boolean),
@@ -402,11 +407,11 @@ public final class DistributedMap<K, V> {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until the holders have released
-     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-     * another type.
+     * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+     * grant until those holders have released theirs. The deletion of a map or a group waits for those
+     * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+     * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+     * background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -484,9 +489,9 @@ public final class DistributedMap<K, V> {
         /**
          * Returns whether the entry's value has <code>revision</code>, where 0 means that there is no entry.
          *
-         * <p>As a step of a transaction, it fails the transaction if the revision differs. That makes the
-         * other steps conditional on an entry that was only read. It changes nothing, causes no event, and
-         * needs only the right to read. Needs feature level 15.
+         * <p>As a step of a transaction, it fails the transaction if the revision differs. So the other steps
+         * can depend on an entry that the transaction does not write. The check changes nothing, causes no
+         * event, and needs only the right to read. Needs feature level 15.
          *
          * @param options <code>timeout</code>
          */
@@ -516,8 +521,8 @@ public final class DistributedMap<K, V> {
         }
 
         /**
-         * Sets the entry if there is none. Returns whether it did. <code>keepLifetime</code> makes no
-         * difference.
+         * Sets the entry if the key has no entry yet. Returns whether it did. <code>keepLifetime</code> has
+         * no effect here.
          *
          * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
          * <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -537,11 +542,12 @@ public final class DistributedMap<K, V> {
         }
 
         /**
-         * Sets the entry to <code>updated</code> if there is one and its value is <code>old</code>. Returns
-         * whether it did. Both values together may have 1 MiB encoded.
+         * Sets the entry to <code>updated</code> if it exists and its value is <code>old</code>. Returns
+         * whether it did. The two encoded values together may have at most 1 MiB.
          *
-         * <p>It finds an equal value in any stored form, such as a dict in another order. If the stored bytes
-         * differ from the encoding of <code>old</code>, the call can take two more round trips.
+         * <p>An equal value matches even if it is stored in another form, such as a dict with its keys in
+         * another order. If the stored bytes differ from the encoding of <code>old</code>, the call can take
+         * two more round trips.
          *
          * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
          * <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -551,8 +557,9 @@ public final class DistributedMap<K, V> {
         }
 
         /**
-         * Removes the entry if there is one. With <code>value</code> or <code>revision</code>, only if the
-         * entry has them. Returns whether it did. Values are compared as by <code>compareAndSet</code>.
+         * Removes the entry, and returns whether it did. If <code>value</code> or <code>revision</code> is
+         * given, the entry is removed only if it has that value or revision. Values are compared as by
+         * <code>compareAndSet</code>.
          *
          * @param options <code>revision</code> (Long), <code>value</code> (V), <code>timeout</code>
          */
@@ -586,8 +593,8 @@ public final class DistributedMap<K, V> {
          * Lets the entry expire <code>ttl</code> seconds from now, or never with
          * <code>Quorate.FOREVER</code>, and keeps its value. Returns false if there is no entry.
          *
-         * <p>The entry gets a new revision, watches report a <code>put</code>, and an entry of a session no
-         * longer ends with it.
+         * <p>The entry gets a new revision, watches report a <code>put</code>, and an entry that was bound to
+         * a session becomes independent of that session.
          *
          * @param ttl <code>Quorate.FOREVER</code>: never.
          *
@@ -599,13 +606,13 @@ public final class DistributedMap<K, V> {
 
         /**
          * Adds <code>n</code>, which may be negative, to the entry's int and returns the sum. A missing entry
-         * counts as 0; without <code>create</code> it fails with NotFoundException. Throws
-         * InvalidArgumentException if the value is not an int, and OverflowRefusedException if the sum is
-         * beyond 64 bits; then nothing changes.
+         * counts as 0. If <code>create</code> is false, a missing entry fails with NotFoundException instead.
+         * Throws InvalidArgumentException if the value is not an int, and OverflowRefusedException if the sum
+         * is beyond 64 bits; then nothing changes.
          *
-         * <p>Without <code>ttl</code> or <code>session</code>, the entry keeps its expiry or session.
-         * <code>ttl</code> starts again with each call. For a rate limit, add <code>keepLifetime</code>: then
-         * only the call that creates the entry starts it.
+         * <p>Without <code>ttl</code> or <code>session</code>, the entry keeps its expiry or session. Each
+         * call with <code>ttl</code> restarts the time to live. For a rate limit, add
+         * <code>keepLifetime</code>: then the time to live is set only by the call that creates the entry.
          *
          * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>ttl</code> (Duration),
          * <code>session</code> (Boolean), <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -615,9 +622,9 @@ public final class DistributedMap<K, V> {
         }
 
         /**
-         * Adds 1 to the entry's int, unless the entry has counted <code>member</code> before. So it counts
-         * the parts of a job that are done, even if a part reports twice. A member is a str, bytes or int,
-         * like a key.
+         * Adds 1 to the entry's int, unless the entry has counted <code>member</code> before. For example, it
+         * can count the finished parts of a job correctly even if a part reports twice. A member is a str,
+         * bytes or int, like a key.
          *
          * <p>A missing entry counts as 0. A new member sets the entry's lifetime as <code>increment</code>
          * does. The entry forgets its members when it is removed, expires or is put again. Throws
@@ -643,8 +650,9 @@ public final class DistributedMap<K, V> {
         }
 
         /**
-         * Waits until at least one key no longer has the revision that is given for it, where 0 means no
-         * entry. Returns the keys that it found changed, each with its entry, or nothing if that is gone.
+         * Waits until at least one key's revision differs from the revision given in <code>revisions</code>.
+         * Revision 0 means that the key has no entry. Returns each changed key with its entry, or with
+         * nothing if the entry is gone.
          *
          * <p>It returns at once if a key has changed already, so no change between two calls is missed. It
          * watches keys as <code>waitFor</code> does.
@@ -674,8 +682,8 @@ public final class DistributedMap<K, V> {
         }
 
         /**
-         * Returns the values of those <code>keys</code> that have entries. Each page of up to 1,000 keys and
-         * 256 KiB of one partition is read atomically.
+         * Returns the values of the <code>keys</code> that have entries. The keys are read in pages, and each
+         * page is read atomically. A page holds up to 1,000 keys and 256 KiB from one partition.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -684,9 +692,9 @@ public final class DistributedMap<K, V> {
         }
 
         /**
-         * Sets all these entries, many in one command. A command sets up to 160 entries and 1 MiB of one
-         * partition, and is atomic. With <code>session</code> or <code>keepLifetime</code>, it sets up to 80.
-         * If the call fails, some commands may have taken effect.
+         * Sets all these entries, in batches. Each batch is one atomic command, and holds up to 160 entries
+         * and 1 MiB for one partition. With <code>session</code> or <code>keepLifetime</code>, a batch holds
+         * up to 80 entries. If the call fails, some batches may have taken effect.
          *
          * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
          * <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -707,11 +715,11 @@ public final class DistributedMap<K, V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -786,9 +794,9 @@ public final class DistributedMap<K, V> {
         /**
          * Returns whether the entry's value has <code>revision</code>, where 0 means that there is no entry.
          *
-         * <p>As a step of a transaction, it fails the transaction if the revision differs. That makes the
-         * other steps conditional on an entry that was only read. It changes nothing, causes no event, and
-         * needs only the right to read. Needs feature level 15.
+         * <p>As a step of a transaction, it fails the transaction if the revision differs. So the other steps
+         * can depend on an entry that the transaction does not write. The check changes nothing, causes no
+         * event, and needs only the right to read. Needs feature level 15.
          *
          * @param options <code>timeout</code>
          */
@@ -836,8 +844,8 @@ public final class DistributedMap<K, V> {
         }
 
         /**
-         * Sets the entry if there is none. Returns whether it did. <code>keepLifetime</code> makes no
-         * difference.
+         * Sets the entry if the key has no entry yet. Returns whether it did. <code>keepLifetime</code> has
+         * no effect here.
          *
          * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
          * <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -872,11 +880,12 @@ public final class DistributedMap<K, V> {
         }
 
         /**
-         * Sets the entry to <code>updated</code> if there is one and its value is <code>old</code>. Returns
-         * whether it did. Both values together may have 1 MiB encoded.
+         * Sets the entry to <code>updated</code> if it exists and its value is <code>old</code>. Returns
+         * whether it did. The two encoded values together may have at most 1 MiB.
          *
-         * <p>It finds an equal value in any stored form, such as a dict in another order. If the stored bytes
-         * differ from the encoding of <code>old</code>, the call can take two more round trips.
+         * <p>An equal value matches even if it is stored in another form, such as a dict with its keys in
+         * another order. If the stored bytes differ from the encoding of <code>old</code>, the call can take
+         * two more round trips.
          *
          * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
          * <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -896,8 +905,9 @@ public final class DistributedMap<K, V> {
         }
 
         /**
-         * Removes the entry if there is one. With <code>value</code> or <code>revision</code>, only if the
-         * entry has them. Returns whether it did. Values are compared as by <code>compareAndSet</code>.
+         * Removes the entry, and returns whether it did. If <code>value</code> or <code>revision</code> is
+         * given, the entry is removed only if it has that value or revision. Values are compared as by
+         * <code>compareAndSet</code>.
          *
          * @param options <code>revision</code> (Long), <code>value</code> (V), <code>timeout</code>
          */
@@ -945,8 +955,8 @@ public final class DistributedMap<K, V> {
          * Lets the entry expire <code>ttl</code> seconds from now, or never with
          * <code>Quorate.FOREVER</code>, and keeps its value. Returns false if there is no entry.
          *
-         * <p>The entry gets a new revision, watches report a <code>put</code>, and an entry of a session no
-         * longer ends with it.
+         * <p>The entry gets a new revision, watches report a <code>put</code>, and an entry that was bound to
+         * a session becomes independent of that session.
          *
          * @param ttl <code>Quorate.FOREVER</code>: never.
          *
@@ -962,13 +972,13 @@ public final class DistributedMap<K, V> {
 
         /**
          * Adds <code>n</code>, which may be negative, to the entry's int and returns the sum. A missing entry
-         * counts as 0; without <code>create</code> it fails with NotFoundException. Throws
-         * InvalidArgumentException if the value is not an int, and OverflowRefusedException if the sum is
-         * beyond 64 bits; then nothing changes.
+         * counts as 0. If <code>create</code> is false, a missing entry fails with NotFoundException instead.
+         * Throws InvalidArgumentException if the value is not an int, and OverflowRefusedException if the sum
+         * is beyond 64 bits; then nothing changes.
          *
-         * <p>Without <code>ttl</code> or <code>session</code>, the entry keeps its expiry or session.
-         * <code>ttl</code> starts again with each call. For a rate limit, add <code>keepLifetime</code>: then
-         * only the call that creates the entry starts it.
+         * <p>Without <code>ttl</code> or <code>session</code>, the entry keeps its expiry or session. Each
+         * call with <code>ttl</code> restarts the time to live. For a rate limit, add
+         * <code>keepLifetime</code>: then the time to live is set only by the call that creates the entry.
          *
          * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>ttl</code> (Duration),
          * <code>session</code> (Boolean), <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -986,9 +996,9 @@ public final class DistributedMap<K, V> {
         }
 
         /**
-         * Adds 1 to the entry's int, unless the entry has counted <code>member</code> before. So it counts
-         * the parts of a job that are done, even if a part reports twice. A member is a str, bytes or int,
-         * like a key.
+         * Adds 1 to the entry's int, unless the entry has counted <code>member</code> before. For example, it
+         * can count the finished parts of a job correctly even if a part reports twice. A member is a str,
+         * bytes or int, like a key.
          *
          * <p>A missing entry counts as 0. A new member sets the entry's lifetime as <code>increment</code>
          * does. The entry forgets its members when it is removed, expires or is put again. Throws
@@ -1025,8 +1035,9 @@ public final class DistributedMap<K, V> {
         }
 
         /**
-         * Waits until at least one key no longer has the revision that is given for it, where 0 means no
-         * entry. Returns the keys that it found changed, each with its entry, or nothing if that is gone.
+         * Waits until at least one key's revision differs from the revision given in <code>revisions</code>.
+         * Revision 0 means that the key has no entry. Returns each changed key with its entry, or with
+         * nothing if the entry is gone.
          *
          * <p>It returns at once if a key has changed already, so no change between two calls is missed. It
          * watches keys as <code>waitFor</code> does.
@@ -1064,8 +1075,8 @@ public final class DistributedMap<K, V> {
         }
 
         /**
-         * Returns the values of those <code>keys</code> that have entries. Each page of up to 1,000 keys and
-         * 256 KiB of one partition is read atomically.
+         * Returns the values of the <code>keys</code> that have entries. The keys are read in pages, and each
+         * page is read atomically. A page holds up to 1,000 keys and 256 KiB from one partition.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -1078,9 +1089,9 @@ public final class DistributedMap<K, V> {
         }
 
         /**
-         * Sets all these entries, many in one command. A command sets up to 160 entries and 1 MiB of one
-         * partition, and is atomic. With <code>session</code> or <code>keepLifetime</code>, it sets up to 80.
-         * If the call fails, some commands may have taken effect.
+         * Sets all these entries, in batches. Each batch is one atomic command, and holds up to 160 entries
+         * and 1 MiB for one partition. With <code>session</code> or <code>keepLifetime</code>, a batch holds
+         * up to 80 entries. If the call fails, some batches may have taken effect.
          *
          * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
          * <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -1107,11 +1118,11 @@ public final class DistributedMap<K, V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

@@ -10,15 +10,15 @@ import java.util.concurrent.CompletableFuture;
 /**
  * Several values for each key, shared by all clients.
  *
- * <p>A key has each value once, and its values keep the order in which they were put. Keys and values
- * are like those of a map. 1, 1.0 and true are different values; the order of dicts' keys does not
- * matter. Putting, finding and removing a value takes as long in a key with a million values as in
- * one with few.
+ * <p>A key cannot have the same value twice, and its values keep the order in which they were put.
+ * Keys and values are like those of a map. 1, 1.0 and true are different values; the order of dicts'
+ * keys does not matter. Putting, finding and removing a value takes the same time whether the key has
+ * a million values or only a few.
  *
- * <p>It has 16 partitions, unless <code>partitions</code> (1 to 1,024) or <code>pinned</code> (one)
- * says otherwise when it is created. All values of a key live in one of them, by the key's hash.
- * Calls about one key are linearizable. A call about several keys is atomic within a partition at
- * most.
+ * <p>A multimap has 16 partitions by default. When it is created, <code>partitions</code> can choose
+ * from 1 to 1,024, and <code>pinned</code> chooses a single partition. All values of a key live in
+ * the partition that the key's hash selects. Calls about one key are linearizable. A call about
+ * several keys is atomic within a partition at most.
  *
  * <p>Other clients may store bytes that are not a valid value. Listings and watches return a
  * <code>UnreadableException</code> in their place.
@@ -50,8 +50,8 @@ public final class DistributedMultimap<K, V> {
 
     /**
      * Iterates over the values of <code>key</code>, in the order in which they were put. Each page of up
-     * to 1,000 values and 256 KiB is read atomically. A value that exists throughout comes exactly once;
-     * one that is put or removed meanwhile may be missing.
+     * to 1,000 values and 256 KiB is read atomically. A value that exists during the whole iteration is
+     * yielded exactly once. A value that is put or removed meanwhile may be missing.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -100,9 +100,9 @@ public final class DistributedMultimap<K, V> {
     }
 
     /**
-     * Puts pairs of keys and values in their order, like <code>put</code>, and returns how many were new.
-     * A command puts up to 160 values and 1 MiB of one partition, and is atomic. If the call fails, some
-     * commands may have taken effect.
+     * Puts (key, value) pairs in order, like <code>put</code>, and returns how many were new. The pairs
+     * are sent in batches. Each batch is one atomic command, and holds up to 160 values and 1 MiB for one
+     * partition. If the call fails, some batches may have taken effect.
      *
      * @param options <code>timeout</code>
      */
@@ -129,10 +129,11 @@ public final class DistributedMultimap<K, V> {
     }
 
     /**
-     * Removes all values of <code>key</code>, puts these in their place, and returns how many it had.
+     * Replaces all values of <code>key</code> with <code>values</code>. Returns the number of values that
+     * the key had before.
      *
-     * <p>That is atomic for up to 160 values and 1 MiB. Further ones follow in commands like those of
-     * <code>putMany</code>; if the call fails, some may be missing.
+     * <p>The replacement is atomic for up to 160 values and 1 MiB. Further values are added in batches,
+     * as by <code>putMany</code>. If the call fails, some of those values may be missing.
      *
      * @param options <code>timeout</code>
      */
@@ -168,8 +169,8 @@ public final class DistributedMultimap<K, V> {
     }
 
     /**
-     * Iterates over pairs of a key and one of its values. The values of a key come one after the other,
-     * in their order; the keys in no particular order. Pages are like those of <code>values</code>.
+     * Iterates over (key, value) pairs. The values of one key are yielded consecutively, in their order.
+     * The keys come in no particular order. The pairs are read in pages, as by <code>values</code>.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -231,11 +232,11 @@ public final class DistributedMultimap<K, V> {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until the holders have released
-     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-     * another type.
+     * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+     * grant until those holders have released theirs. The deletion of a map or a group waits for those
+     * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+     * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+     * background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -314,9 +315,9 @@ public final class DistributedMultimap<K, V> {
         }
 
         /**
-         * Puts pairs of keys and values in their order, like <code>put</code>, and returns how many were new.
-         * A command puts up to 160 values and 1 MiB of one partition, and is atomic. If the call fails, some
-         * commands may have taken effect.
+         * Puts (key, value) pairs in order, like <code>put</code>, and returns how many were new. The pairs
+         * are sent in batches. Each batch is one atomic command, and holds up to 160 values and 1 MiB for one
+         * partition. If the call fails, some batches may have taken effect.
          *
          * @param options <code>timeout</code>
          */
@@ -343,10 +344,11 @@ public final class DistributedMultimap<K, V> {
         }
 
         /**
-         * Removes all values of <code>key</code>, puts these in their place, and returns how many it had.
+         * Replaces all values of <code>key</code> with <code>values</code>. Returns the number of values that
+         * the key had before.
          *
-         * <p>That is atomic for up to 160 values and 1 MiB. Further ones follow in commands like those of
-         * <code>putMany</code>; if the call fails, some may be missing.
+         * <p>The replacement is atomic for up to 160 values and 1 MiB. Further values are added in batches,
+         * as by <code>putMany</code>. If the call fails, some of those values may be missing.
          *
          * @param options <code>timeout</code>
          */
@@ -393,11 +395,11 @@ public final class DistributedMultimap<K, V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -500,9 +502,9 @@ public final class DistributedMultimap<K, V> {
         }
 
         /**
-         * Puts pairs of keys and values in their order, like <code>put</code>, and returns how many were new.
-         * A command puts up to 160 values and 1 MiB of one partition, and is atomic. If the call fails, some
-         * commands may have taken effect.
+         * Puts (key, value) pairs in order, like <code>put</code>, and returns how many were new. The pairs
+         * are sent in batches. Each batch is one atomic command, and holds up to 160 values and 1 MiB for one
+         * partition. If the call fails, some batches may have taken effect.
          *
          * @param options <code>timeout</code>
          */
@@ -538,10 +540,11 @@ public final class DistributedMultimap<K, V> {
         }
 
         /**
-         * Removes all values of <code>key</code>, puts these in their place, and returns how many it had.
+         * Replaces all values of <code>key</code> with <code>values</code>. Returns the number of values that
+         * the key had before.
          *
-         * <p>That is atomic for up to 160 values and 1 MiB. Further ones follow in commands like those of
-         * <code>putMany</code>; if the call fails, some may be missing.
+         * <p>The replacement is atomic for up to 160 values and 1 MiB. Further values are added in batches,
+         * as by <code>putMany</code>. If the call fails, some of those values may be missing.
          *
          * @param options <code>timeout</code>
          */
@@ -599,11 +602,11 @@ public final class DistributedMultimap<K, V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

@@ -6,23 +6,23 @@ import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 
 /**
- * A first-in, first-out queue shared by all clients. Each element is delivered to one of them.
+ * A first-in, first-out queue shared by all clients. Each element is delivered to only one client.
  *
- * <p>Elements are values like a map's. <code>capacity</code> (from 1) limits their number if it is
- * given when the queue is created. Offering to a full queue fails with
+ * <p>A queue accepts the same values as a map. <code>capacity</code> (at least 1) limits the number
+ * of elements, if it is given when the queue is created. Offering to a full queue fails with
  * <code>QueueFullException</code> and changes nothing. A handle without <code>capacity</code> uses
  * the queue as it is. Pass <code>capacity</code> in every program, because the first write creates
  * the queue, even if that write is a <code>take</code>. <code>configure</code> changes the capacity.
  *
  * <p><code>poll</code> and <code>take</code> remove an element and deliver it to this caller only. If
  * the call is cancelled, the element returns to its place. **An element is lost** if the client dies,
- * or loses its lease, after the queue has delivered it: there is no acknowledgement, and each element
- * is delivered at most once.
+ * or loses its lease, after the queue has delivered the element. There is no acknowledgement, and
+ * each element is delivered at most once.
  *
  * <p>Other clients may offer bytes that are not a valid value. <code>poll</code> and
  * <code>take</code> remove such an element and raise <code>UnreadableException</code>, whose
  * <code>data</code> has the bytes. <code>peek</code> raises it, too. Listings and watches continue,
- * and return it in place of the element.
+ * and return an <code>UnreadableException</code> in place of the element.
  *
  * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails.
  * <code>read</code> sets the consistency level of a read; the default is the handle's.
@@ -40,8 +40,8 @@ public final class DistributedQueue<V> {
      * Changes the capacity for all clients. 0 means no limit. Elements beyond the new capacity stay in
      * the queue.
      *
-     * <p>Handles that were opened with this capacity or an earlier one keep working. Needs feature level
-     * 13.
+     * <p>Handles that were opened with the new capacity, or with a previous capacity, keep working. Needs
+     * feature level 13.
      *
      * @param options <code>timeout</code>
      */
@@ -60,9 +60,10 @@ public final class DistributedQueue<V> {
     }
 
     /**
-     * Appends the elements in their order. A command appends up to 200 elements and 1 MiB, either all of
-     * them, consecutively, or none. Throws <code>QueueFullException</code> when a command finds no room;
-     * its <code>offered</code> says how many elements were appended before.
+     * Appends the elements in order. They are sent in commands of up to 200 elements and 1 MiB. Each
+     * command is atomic, and its elements are consecutive in the queue. Throws
+     * <code>QueueFullException</code> if a command's elements do not fit. The error's
+     * <code>offered</code> is the number of elements that earlier commands appended.
      *
      * @param options <code>timeout</code>
      */
@@ -83,9 +84,9 @@ public final class DistributedQueue<V> {
      * Removes the first element and returns it; waits for one if the queue is empty. Waiting callers are
      * served in the order of their calls.
      *
-     * <p>Throws SessionLostException if the lease is lost while waiting, OverloadedException if too many
-     * callers wait. A cancelled call leaves the queue as it was, unless the session ends first;
-     * withdrawing may take up to a second.
+     * <p>Throws SessionLostException if the lease is lost while waiting, and OverloadedException if too
+     * many callers wait. A cancelled call leaves the queue as it was, unless the session ends first.
+     * Cancelling may take up to a second.
      *
      * @param options <code>timeout</code>
      */
@@ -103,7 +104,7 @@ public final class DistributedQueue<V> {
     }
 
     /**
-     * Returns the number of elements, without those on their way to a caller.
+     * Returns the number of elements. An element that is being delivered to a caller does not count.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -112,8 +113,8 @@ public final class DistributedQueue<V> {
     }
 
     /**
-     * Removes all elements at once. An element on its way to a caller does not return, even if that call
-     * is cancelled.
+     * Removes all elements at once. An element that is being delivered to a caller is not put back, even
+     * if that call is cancelled.
      *
      * @param options <code>timeout</code>
      */
@@ -134,10 +135,10 @@ public final class DistributedQueue<V> {
     }
 
     /**
-     * Watches the changes from now on. An element that is offered or returned is <code>put</code>, one
-     * that is polled or taken is <code>removed</code>; <code>cleared</code> means that all elements were
-     * removed. An event's key is the element's index, which grows along the queue. The options are those
-     * of <code>watch</code>.
+     * Watches the changes from now on. A <code>put</code> event means that an element was offered, or was
+     * put back after a cancelled call. <code>removed</code> means that an element was polled or taken.
+     * <code>cleared</code> means that all elements were removed. An event's key is the element's index,
+     * which grows along the queue. The options are those of <code>watch</code>.
      *
      * @param options <code>position</code> (String), <code>initial</code> (Boolean),
      * <code>previous</code> (Boolean), <code>progress</code> (Boolean), <code>timeout</code>
@@ -163,11 +164,11 @@ public final class DistributedQueue<V> {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until the holders have released
-     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-     * another type.
+     * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+     * grant until those holders have released theirs. The deletion of a map or a group waits for those
+     * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+     * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+     * background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -202,8 +203,8 @@ public final class DistributedQueue<V> {
          * Changes the capacity for all clients. 0 means no limit. Elements beyond the new capacity stay in
          * the queue.
          *
-         * <p>Handles that were opened with this capacity or an earlier one keep working. Needs feature level
-         * 13.
+         * <p>Handles that were opened with the new capacity, or with a previous capacity, keep working. Needs
+         * feature level 13.
          *
          * @param options <code>timeout</code>
          */
@@ -222,9 +223,10 @@ public final class DistributedQueue<V> {
         }
 
         /**
-         * Appends the elements in their order. A command appends up to 200 elements and 1 MiB, either all of
-         * them, consecutively, or none. Throws <code>QueueFullException</code> when a command finds no room;
-         * its <code>offered</code> says how many elements were appended before.
+         * Appends the elements in order. They are sent in commands of up to 200 elements and 1 MiB. Each
+         * command is atomic, and its elements are consecutive in the queue. Throws
+         * <code>QueueFullException</code> if a command's elements do not fit. The error's
+         * <code>offered</code> is the number of elements that earlier commands appended.
          *
          * @param options <code>timeout</code>
          */
@@ -245,9 +247,9 @@ public final class DistributedQueue<V> {
          * Removes the first element and returns it; waits for one if the queue is empty. Waiting callers are
          * served in the order of their calls.
          *
-         * <p>Throws SessionLostException if the lease is lost while waiting, OverloadedException if too many
-         * callers wait. A cancelled call leaves the queue as it was, unless the session ends first;
-         * withdrawing may take up to a second.
+         * <p>Throws SessionLostException if the lease is lost while waiting, and OverloadedException if too
+         * many callers wait. A cancelled call leaves the queue as it was, unless the session ends first.
+         * Cancelling may take up to a second.
          *
          * @param options <code>timeout</code>
          */
@@ -265,7 +267,7 @@ public final class DistributedQueue<V> {
         }
 
         /**
-         * Returns the number of elements, without those on their way to a caller.
+         * Returns the number of elements. An element that is being delivered to a caller does not count.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -274,8 +276,8 @@ public final class DistributedQueue<V> {
         }
 
         /**
-         * Removes all elements at once. An element on its way to a caller does not return, even if that call
-         * is cancelled.
+         * Removes all elements at once. An element that is being delivered to a caller is not put back, even
+         * if that call is cancelled.
          *
          * @param options <code>timeout</code>
          */
@@ -295,11 +297,11 @@ public final class DistributedQueue<V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -335,8 +337,8 @@ public final class DistributedQueue<V> {
          * Changes the capacity for all clients. 0 means no limit. Elements beyond the new capacity stay in
          * the queue.
          *
-         * <p>Handles that were opened with this capacity or an earlier one keep working. Needs feature level
-         * 13.
+         * <p>Handles that were opened with the new capacity, or with a previous capacity, keep working. Needs
+         * feature level 13.
          *
          * @param options <code>timeout</code>
          */
@@ -360,9 +362,10 @@ public final class DistributedQueue<V> {
         }
 
         /**
-         * Appends the elements in their order. A command appends up to 200 elements and 1 MiB, either all of
-         * them, consecutively, or none. Throws <code>QueueFullException</code> when a command finds no room;
-         * its <code>offered</code> says how many elements were appended before.
+         * Appends the elements in order. They are sent in commands of up to 200 elements and 1 MiB. Each
+         * command is atomic, and its elements are consecutive in the queue. Throws
+         * <code>QueueFullException</code> if a command's elements do not fit. The error's
+         * <code>offered</code> is the number of elements that earlier commands appended.
          *
          * @param options <code>timeout</code>
          */
@@ -387,9 +390,9 @@ public final class DistributedQueue<V> {
          * Removes the first element and returns it; waits for one if the queue is empty. Waiting callers are
          * served in the order of their calls.
          *
-         * <p>Throws SessionLostException if the lease is lost while waiting, OverloadedException if too many
-         * callers wait. A cancelled call leaves the queue as it was, unless the session ends first;
-         * withdrawing may take up to a second.
+         * <p>Throws SessionLostException if the lease is lost while waiting, and OverloadedException if too
+         * many callers wait. A cancelled call leaves the queue as it was, unless the session ends first.
+         * Cancelling may take up to a second.
          *
          * @param options <code>timeout</code>
          */
@@ -412,7 +415,7 @@ public final class DistributedQueue<V> {
         }
 
         /**
-         * Returns the number of elements, without those on their way to a caller.
+         * Returns the number of elements. An element that is being delivered to a caller does not count.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -424,8 +427,8 @@ public final class DistributedQueue<V> {
         }
 
         /**
-         * Removes all elements at once. An element on its way to a caller does not return, even if that call
-         * is cancelled.
+         * Removes all elements at once. An element that is being delivered to a caller is not put back, even
+         * if that call is cancelled.
          *
          * @param options <code>timeout</code>
          */
@@ -447,11 +450,11 @@ public final class DistributedQueue<V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

@@ -8,11 +8,12 @@ import java.util.concurrent.CompletableFuture;
  * A number of permits for all clients of the cluster, such as ten connections to a database.
  *
  * <p><code>permits</code> sets the total number of permits if this call creates the semaphore; the
- * default is 1. Another handle must give the same number or none. <code>resize</code> changes the
- * number later. Handles may then give the first number, the current one or none.
+ * default is 1. Other handles must pass the same number, or omit <code>permits</code>.
+ * <code>resize</code> changes the number later. After that, a handle may pass either the initial
+ * number or the current number.
  *
  * <p>Each grant has a fencing token, <code>permit.token</code>, higher than all earlier ones. Any
- * task may hold several grants, and only the grant itself releases its permits.
+ * task may hold several grants, and permits can be released only through their grant.
  */
 public final class DistributedSemaphore {
     final Request.Target target;
@@ -22,7 +23,8 @@ public final class DistributedSemaphore {
     }
 
     /**
-     * Waits until this many permits are free and no earlier call waits for some, and takes them.
+     * Acquires <code>permits</code> permits. Waits until enough permits are free and all earlier calls
+     * have been served.
      *
      * <p>Throws TooFewPermitsException if the semaphore has fewer in total, SessionLostException if the
      * lease is lost while waiting, and OverloadedException if too many calls wait. A cancelled call
@@ -35,8 +37,8 @@ public final class DistributedSemaphore {
     }
 
     /**
-     * Takes this many permits, or returns nothing if fewer are free or other calls wait. A cancelled call
-     * leaves no grant behind.
+     * Acquires <code>permits</code> permits without waiting. Returns nothing if too few are free, or if
+     * other calls are waiting. A cancelled call leaves no grant behind.
      *
      * @param options <code>permits</code> (Long), <code>timeout</code>
      */
@@ -45,11 +47,11 @@ public final class DistributedSemaphore {
     }
 
     /**
-     * Changes the total number of permits like <code>resize</code>, whatever number this handle was
-     * opened with.
+     * Changes the total number of permits, like <code>resize</code>. It does not matter which number this
+     * handle was opened with.
      *
-     * <p>Handles that were opened with this number or an earlier one keep working. Needs feature level
-     * 13.
+     * <p>Handles that were opened with the new number, or with a previous number, keep working. Needs
+     * feature level 13.
      *
      * @param options <code>timeout</code>
      */
@@ -109,11 +111,11 @@ public final class DistributedSemaphore {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until the holders have released
-     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-     * another type.
+     * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+     * grant until those holders have released theirs. The deletion of a map or a group waits for those
+     * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+     * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+     * background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -145,7 +147,8 @@ public final class DistributedSemaphore {
         private Async() {}
 
         /**
-         * Waits until this many permits are free and no earlier call waits for some, and takes them.
+         * Acquires <code>permits</code> permits. Waits until enough permits are free and all earlier calls
+         * have been served.
          *
          * <p>Throws TooFewPermitsException if the semaphore has fewer in total, SessionLostException if the
          * lease is lost while waiting, and OverloadedException if too many calls wait. A cancelled call
@@ -158,8 +161,8 @@ public final class DistributedSemaphore {
         }
 
         /**
-         * Takes this many permits, or returns nothing if fewer are free or other calls wait. A cancelled call
-         * leaves no grant behind.
+         * Acquires <code>permits</code> permits without waiting. Returns nothing if too few are free, or if
+         * other calls are waiting. A cancelled call leaves no grant behind.
          *
          * @param options <code>permits</code> (Long), <code>timeout</code>
          */
@@ -168,11 +171,11 @@ public final class DistributedSemaphore {
         }
 
         /**
-         * Changes the total number of permits like <code>resize</code>, whatever number this handle was
-         * opened with.
+         * Changes the total number of permits, like <code>resize</code>. It does not matter which number this
+         * handle was opened with.
          *
-         * <p>Handles that were opened with this number or an earlier one keep working. Needs feature level
-         * 13.
+         * <p>Handles that were opened with the new number, or with a previous number, keep working. Needs
+         * feature level 13.
          *
          * @param options <code>timeout</code>
          */
@@ -221,11 +224,11 @@ public final class DistributedSemaphore {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -258,7 +261,8 @@ public final class DistributedSemaphore {
         private Steps() {}
 
         /**
-         * Waits until this many permits are free and no earlier call waits for some, and takes them.
+         * Acquires <code>permits</code> permits. Waits until enough permits are free and all earlier calls
+         * have been served.
          *
          * <p>Throws TooFewPermitsException if the semaphore has fewer in total, SessionLostException if the
          * lease is lost while waiting, and OverloadedException if too many calls wait. A cancelled call
@@ -276,8 +280,8 @@ public final class DistributedSemaphore {
         }
 
         /**
-         * Takes this many permits, or returns nothing if fewer are free or other calls wait. A cancelled call
-         * leaves no grant behind.
+         * Acquires <code>permits</code> permits without waiting. Returns nothing if too few are free, or if
+         * other calls are waiting. A cancelled call leaves no grant behind.
          *
          * @param options <code>permits</code> (Long), <code>timeout</code>
          */
@@ -291,11 +295,11 @@ public final class DistributedSemaphore {
         }
 
         /**
-         * Changes the total number of permits like <code>resize</code>, whatever number this handle was
-         * opened with.
+         * Changes the total number of permits, like <code>resize</code>. It does not matter which number this
+         * handle was opened with.
          *
-         * <p>Handles that were opened with this number or an earlier one keep working. Needs feature level
-         * 13.
+         * <p>Handles that were opened with the new number, or with a previous number, keep working. Needs
+         * feature level 13.
          *
          * @param options <code>timeout</code>
          */
@@ -355,11 +359,11 @@ public final class DistributedSemaphore {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

@@ -12,20 +12,20 @@ import java.util.concurrent.CompletableFuture;
  * <p>Elements are str, bytes or int (64-bit), at most 1 KiB, like the keys of a map; 1 and "1"
  * differ. Anything else fails with InvalidArgumentException, or TooLargeException, before it is sent.
  * Other clients may store bytes that are not a valid element. Listings and watches return a
- * <code>UnreadableException</code> in their place, which <code>remove</code> accepts.
+ * <code>UnreadableException</code> in place of such bytes. <code>remove</code> accepts that object.
  *
- * <p>A set has 16 partitions, unless <code>partitions</code> (1 to 1,024) or <code>pinned</code>
- * (one) says otherwise when it is created. Each element lives in one of them, by its hash. Calls
- * about one element are linearizable. A call about several elements is atomic within a partition at
- * most.
+ * <p>A set has 16 partitions by default. When the set is created, <code>partitions</code> can choose
+ * from 1 to 1,024, and <code>pinned</code> chooses a single partition. The hash of an element selects
+ * its partition. Calls about one element are linearizable. A call about several elements is atomic
+ * within a partition at most.
  *
- * <p><code>ttl</code> is a time to live in seconds, above 0. It counts by the cluster's replicated
- * time: an element never expires early, but may be seen a little longer. That time stands still while
- * the cluster is down.
+ * <p><code>ttl</code> is a time to live in seconds, above 0. It is measured on the cluster's
+ * replicated clock. An element never expires early, but may stay visible a little longer. That clock
+ * stands still while the cluster is down.
  *
- * <p>Watches report <code>put</code> for each element that is added, or added again,
- * <code>removed</code>, <code>expired</code> and <code>cleared</code>. The element is the event's
- * key; there is no value.
+ * <p>Watches report the events <code>put</code>, <code>removed</code>, <code>expired</code> and
+ * <code>cleared</code>. Adding an element causes a <code>put</code>, even if the set already has it.
+ * The element is the event's key; there is no value.
  *
  * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
  * the session lives, a write takes effect exactly once, however often the client has to send it.
@@ -41,8 +41,8 @@ public final class DistributedSet<K> {
     }
 
     /**
-     * Adds the element. Returns false if the set already had it; then only its time to live changes: to
-     * <code>ttl</code> from now on, or forever without one.
+     * Adds the element. Returns false if the set already had it. In that case only the element's time to
+     * live changes: it expires <code>ttl</code> from now, or never if <code>ttl</code> is absent.
      *
      * @param options <code>ttl</code> (Duration), <code>timeout</code>
      */
@@ -69,8 +69,9 @@ public final class DistributedSet<K> {
     }
 
     /**
-     * Adds all elements, like <code>add</code>, and returns how many were new. A command adds up to 200
-     * elements of one partition and is atomic. If the call fails, some elements may have been added.
+     * Adds all elements, like <code>add</code>, and returns how many were new. The elements are sent in
+     * atomic batches, each with up to 200 elements for one partition. If the call fails, some elements
+     * may have been added.
      *
      * @param options <code>ttl</code> (Duration), <code>timeout</code>
      */
@@ -79,8 +80,8 @@ public final class DistributedSet<K> {
     }
 
     /**
-     * Removes the elements and returns how many the set had, in commands like those of
-     * <code>addAll</code>.
+     * Removes the elements, and returns how many of them were in the set. The elements are sent in
+     * batches, as by <code>addAll</code>.
      *
      * @param options <code>timeout</code>
      */
@@ -89,9 +90,9 @@ public final class DistributedSet<K> {
     }
 
     /**
-     * Removes every element that is not in <code>elements</code>, and returns how many it removed. A
-     * command goes through up to 200 elements of one partition and is atomic. An element that is added
-     * meanwhile may stay. If the call fails, some elements may have been removed.
+     * Removes every element that is not in <code>elements</code>, and returns how many it removed. The
+     * work is done in atomic batches, each of which checks up to 200 elements of one partition. An
+     * element that is added meanwhile may stay. If the call fails, some elements may have been removed.
      *
      * @param options <code>timeout</code>
      */
@@ -118,9 +119,10 @@ public final class DistributedSet<K> {
     }
 
     /**
-     * Iterates over the elements, in no particular order. Each page of up to 1,000 elements and 256 KiB
-     * of one partition is read atomically. An element that exists throughout comes exactly once; one that
-     * is added or removed meanwhile may be missing.
+     * Iterates over the elements, in no particular order. The elements are read in pages, and each page
+     * is read atomically. A page holds up to 1,000 elements and 256 KiB from one partition. An element
+     * that exists during the whole iteration is yielded exactly once. An element that is added or removed
+     * meanwhile may be missing.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -133,8 +135,8 @@ public final class DistributedSet<K> {
     /**
      * Watches the changes from now on.
      *
-     * <p>- <code>key</code> or <code>prefix</code> limit the events to a key, or to keys of that type
-     * with this prefix. Events that concern all keys always come.
+     * <p>- <code>key</code> or <code>prefix</code> limit the events to a key, or to keys that have the
+     * prefix's type and start with the prefix. Events that concern all keys always come.
      *
      * <p>- <code>position</code> continues where another watch stopped, or after what a client has seen.
      *
@@ -143,11 +145,12 @@ public final class DistributedSet<K> {
      *
      * <p>- <code>previous</code> adds the values that were replaced.
      *
-     * <p>- <code>progress</code> adds a <code>progress</code> event after the listing, even if that is
-     * empty, and, at most once a second, when <code>position</code> has moved on without an event.
+     * <p>- <code>progress</code> adds a <code>progress</code> event after the listing, even if the
+     * listing is empty. It also adds one, at most once a second, when <code>position</code> has advanced
+     * without an event.
      *
-     * <p>A watch does not create the primitive. If there is none, it waits for its creation and begins
-     * with the first event.
+     * <p>A watch does not create the primitive. If the primitive does not exist, the watch waits until it
+     * is created, and begins with the first event.
      *
      * @param options <code>key</code> (K), <code>prefix</code> (K), <code>position</code> (String),
      * <code>initial</code> (Boolean), <code>previous</code> (Boolean), <code>progress</code> (Boolean),
@@ -176,11 +179,11 @@ public final class DistributedSet<K> {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until the holders have released
-     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-     * another type.
+     * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+     * grant until those holders have released theirs. The deletion of a map or a group waits for those
+     * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+     * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+     * background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -212,8 +215,8 @@ public final class DistributedSet<K> {
         private Async() {}
 
         /**
-         * Adds the element. Returns false if the set already had it; then only its time to live changes: to
-         * <code>ttl</code> from now on, or forever without one.
+         * Adds the element. Returns false if the set already had it. In that case only the element's time to
+         * live changes: it expires <code>ttl</code> from now, or never if <code>ttl</code> is absent.
          *
          * @param options <code>ttl</code> (Duration), <code>timeout</code>
          */
@@ -240,8 +243,9 @@ public final class DistributedSet<K> {
         }
 
         /**
-         * Adds all elements, like <code>add</code>, and returns how many were new. A command adds up to 200
-         * elements of one partition and is atomic. If the call fails, some elements may have been added.
+         * Adds all elements, like <code>add</code>, and returns how many were new. The elements are sent in
+         * atomic batches, each with up to 200 elements for one partition. If the call fails, some elements
+         * may have been added.
          *
          * @param options <code>ttl</code> (Duration), <code>timeout</code>
          */
@@ -250,8 +254,8 @@ public final class DistributedSet<K> {
         }
 
         /**
-         * Removes the elements and returns how many the set had, in commands like those of
-         * <code>addAll</code>.
+         * Removes the elements, and returns how many of them were in the set. The elements are sent in
+         * batches, as by <code>addAll</code>.
          *
          * @param options <code>timeout</code>
          */
@@ -260,9 +264,9 @@ public final class DistributedSet<K> {
         }
 
         /**
-         * Removes every element that is not in <code>elements</code>, and returns how many it removed. A
-         * command goes through up to 200 elements of one partition and is atomic. An element that is added
-         * meanwhile may stay. If the call fails, some elements may have been removed.
+         * Removes every element that is not in <code>elements</code>, and returns how many it removed. The
+         * work is done in atomic batches, each of which checks up to 200 elements of one partition. An
+         * element that is added meanwhile may stay. If the call fails, some elements may have been removed.
          *
          * @param options <code>timeout</code>
          */
@@ -300,11 +304,11 @@ public final class DistributedSet<K> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -337,8 +341,8 @@ public final class DistributedSet<K> {
         private Steps() {}
 
         /**
-         * Adds the element. Returns false if the set already had it; then only its time to live changes: to
-         * <code>ttl</code> from now on, or forever without one.
+         * Adds the element. Returns false if the set already had it. In that case only the element's time to
+         * live changes: it expires <code>ttl</code> from now, or never if <code>ttl</code> is absent.
          *
          * @param options <code>ttl</code> (Duration), <code>timeout</code>
          */
@@ -376,8 +380,9 @@ public final class DistributedSet<K> {
         }
 
         /**
-         * Adds all elements, like <code>add</code>, and returns how many were new. A command adds up to 200
-         * elements of one partition and is atomic. If the call fails, some elements may have been added.
+         * Adds all elements, like <code>add</code>, and returns how many were new. The elements are sent in
+         * atomic batches, each with up to 200 elements for one partition. If the call fails, some elements
+         * may have been added.
          *
          * @param options <code>ttl</code> (Duration), <code>timeout</code>
          */
@@ -389,8 +394,8 @@ public final class DistributedSet<K> {
         }
 
         /**
-         * Removes the elements and returns how many the set had, in commands like those of
-         * <code>addAll</code>.
+         * Removes the elements, and returns how many of them were in the set. The elements are sent in
+         * batches, as by <code>addAll</code>.
          *
          * @param options <code>timeout</code>
          */
@@ -401,9 +406,9 @@ public final class DistributedSet<K> {
         }
 
         /**
-         * Removes every element that is not in <code>elements</code>, and returns how many it removed. A
-         * command goes through up to 200 elements of one partition and is atomic. An element that is added
-         * meanwhile may stay. If the call fails, some elements may have been removed.
+         * Removes every element that is not in <code>elements</code>, and returns how many it removed. The
+         * work is done in atomic batches, each of which checks up to 200 elements of one partition. An
+         * element that is added meanwhile may stay. If the call fails, some elements may have been removed.
          *
          * @param options <code>timeout</code>
          */
@@ -448,11 +453,11 @@ public final class DistributedSet<K> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

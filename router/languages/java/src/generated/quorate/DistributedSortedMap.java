@@ -9,16 +9,16 @@ import java.util.concurrent.CompletableFuture;
 import java.util.function.UnaryOperator;
 
 /**
- * A map whose entries are in the order of their keys: ints, then bytes, then strs, each in its own
- * order (strs by code point). It has all methods of <code>DistributedMap</code>, and finds
- * neighbours, ranges and both ends.
+ * A map whose entries are sorted by key. Int keys come first, then bytes, then strs. Strs are sorted
+ * by code point. A sorted map has all methods of <code>DistributedMap</code>. It can also find a
+ * key's neighbours, a range of keys, and the first and last entries.
  *
  * <p>A sorted map has one partition by default, so that each call sees and changes one consistent
  * state: <code>first</code>, <code>popFirst</code> and <code>append</code> are atomic, and cost the
  * same for ten entries and for a million. In return, one Raft group carries the whole load. With
  * <code>partitions</code> (1 to 1,024), given when the map is created, keys are spread over many
- * groups by their hash. Calls about one key then scale as in a map, but a call that concerns the
- * order asks each partition separately, and is not atomic.
+ * groups by their hash. Calls about one key then scale as in a map, but a call that depends on the
+ * order of keys asks each partition separately, and is not atomic.
  */
 public final class DistributedSortedMap<K, V> {
     private final Codec<K> k;
@@ -67,7 +67,8 @@ public final class DistributedSortedMap<K, V> {
     }
 
     /**
-     * Returns the entry of <code>key</code>, or else the last one before it; nothing if there is none.
+     * Returns the entry with the greatest key that is at most <code>key</code>, or nothing if there is
+     * none.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -76,7 +77,8 @@ public final class DistributedSortedMap<K, V> {
     }
 
     /**
-     * Returns the entry of <code>key</code>, or else the first one after it; nothing if there is none.
+     * Returns the entry with the smallest key that is at least <code>key</code>, or nothing if there is
+     * none.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -104,8 +106,8 @@ public final class DistributedSortedMap<K, V> {
 
     /**
      * Removes the first entry and returns its key and value, or nothing if the map is empty. A call that
-     * is cancelled, or fails without an outcome, may have removed the entry. With several partitions, an
-     * earlier entry may be added meanwhile.
+     * is cancelled, or fails without an outcome, may have removed the entry. With several partitions, the
+     * call is not atomic: another client may add a smaller key while it runs.
      *
      * @param options <code>timeout</code>
      */
@@ -123,13 +125,14 @@ public final class DistributedSortedMap<K, V> {
     }
 
     /**
-     * Adds an entry with a new key, and returns the key: <code>prefix</code> and a number of 16 digits,
-     * as in <code>job-0000000000000042</code>. Numbers only grow and are never used again, so the entries
-     * of a prefix are in the order of their calls. Some numbers may be skipped.
+     * Adds an entry with a new key, and returns the key. The key is <code>prefix</code> followed by a
+     * 16-digit number, as in <code>job-0000000000000042</code>. Numbers only grow and are never reused,
+     * so the entries with one prefix are sorted in the order in which they were appended. Some numbers
+     * may be skipped.
      *
      * <p><code>ttl</code> and <code>session</code> are as in <code>put</code>. If the call is cancelled,
-     * an entry of the session is removed again. With several partitions, calls that overlap may become
-     * visible in another order.
+     * an entry that it created with <code>session</code> is removed again. With several partitions, the
+     * entries of concurrent calls may become visible in a different order than their numbers.
      *
      * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
      */
@@ -139,12 +142,12 @@ public final class DistributedSortedMap<K, V> {
 
     /**
      * Iterates over keys and values from <code>start</code> to before <code>end</code>, in order. A bound
-     * of nothing leaves that side open. <code>limit</code> is the most entries to return.
-     * <code>reverse</code> begins with the last one.
+     * of nothing leaves that side open. <code>limit</code> is the maximum number of entries to return.
+     * <code>reverse</code> iterates from the last entry backwards.
      *
-     * <p>Entries are read in pages of up to 1,000 entries and 256 KiB, each atomically;
-     * <code>pages</code> shows them with their positions. An entry that exists throughout comes exactly
-     * once. Throws DeletedException if the map is deleted meanwhile.
+     * <p>Entries are read in pages of up to 1,000 entries and 256 KiB, and each page is read atomically.
+     * <code>pages</code> yields the pages with their positions. An entry that exists during the whole
+     * iteration is yielded exactly once. Throws DeletedException if the map is deleted meanwhile.
      *
      * @param options <code>start</code> (K), <code>end</code> (K), <code>limit</code> (Long),
      * <code>reverse</code> (Boolean), <code>read</code> (ReadLevel), <code>timeout</code>
@@ -160,8 +163,8 @@ public final class DistributedSortedMap<K, V> {
     }
 
     /**
-     * Iterates over the entries whose keys begin with <code>prefix</code> and are of its type, like
-     * <code>range</code>.
+     * Iterates like <code>range</code> over the entries whose keys begin with <code>prefix</code>. Only
+     * keys of the same type as <code>prefix</code>, str or bytes, match.
      *
      * @param options <code>limit</code> (Long), <code>reverse</code> (Boolean), <code>read</code>
      * (ReadLevel), <code>timeout</code>
@@ -176,9 +179,9 @@ public final class DistributedSortedMap<K, V> {
     }
 
     /**
-     * Iterates over the pages of a range, or of a prefix. Each page has the <code>items</code> and the
-     * <code>position</code> at which it shows the map: all changes of every partition up to there, and no
-     * later one. An empty range has one page.
+     * Iterates over the pages of a range, or of a prefix. Each page has <code>items</code> and a
+     * <code>position</code>. The page reflects all changes of every partition up to that position, and no
+     * later change. An empty range has one page.
      *
      * @param options <code>start</code> (K), <code>end</code> (K), <code>prefix</code> (K),
      * <code>limit</code> (Long), <code>reverse</code> (Boolean), <code>read</code> (ReadLevel),
@@ -229,8 +232,8 @@ public final class DistributedSortedMap<K, V> {
     }
 
     /**
-     * Returns the number of entries of a range, or of a prefix. It reads their keys, in pages like those
-     * of <code>range</code>; <code>size</code> counts all entries without reading any.
+     * Returns the number of entries in a range, or with a prefix. The call reads all their keys, in pages
+     * as <code>range</code> does. To count all entries without reading them, use <code>size</code>.
      *
      * @param options <code>start</code> (K), <code>end</code> (K), <code>prefix</code> (K),
      * <code>read</code> (ReadLevel), <code>timeout</code>
@@ -286,9 +289,9 @@ public final class DistributedSortedMap<K, V> {
     /**
      * Returns whether the entry's value has <code>revision</code>, where 0 means that there is no entry.
      *
-     * <p>As a step of a transaction, it fails the transaction if the revision differs. That makes the
-     * other steps conditional on an entry that was only read. It changes nothing, causes no event, and
-     * needs only the right to read. Needs feature level 15.
+     * <p>As a step of a transaction, it fails the transaction if the revision differs. So the other steps
+     * can depend on an entry that the transaction does not write. The check changes nothing, causes no
+     * event, and needs only the right to read. Needs feature level 15.
      *
      * @param options <code>timeout</code>
      */
@@ -318,8 +321,8 @@ public final class DistributedSortedMap<K, V> {
     }
 
     /**
-     * Sets the entry if there is none. Returns whether it did. <code>keepLifetime</code> makes no
-     * difference.
+     * Sets the entry if the key has no entry yet. Returns whether it did. <code>keepLifetime</code> has
+     * no effect here.
      *
      * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
      * <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -339,11 +342,12 @@ public final class DistributedSortedMap<K, V> {
     }
 
     /**
-     * Sets the entry to <code>updated</code> if there is one and its value is <code>old</code>. Returns
-     * whether it did. Both values together may have 1 MiB encoded.
+     * Sets the entry to <code>updated</code> if it exists and its value is <code>old</code>. Returns
+     * whether it did. The two encoded values together may have at most 1 MiB.
      *
-     * <p>It finds an equal value in any stored form, such as a dict in another order. If the stored bytes
-     * differ from the encoding of <code>old</code>, the call can take two more round trips.
+     * <p>An equal value matches even if it is stored in another form, such as a dict with its keys in
+     * another order. If the stored bytes differ from the encoding of <code>old</code>, the call can take
+     * two more round trips.
      *
      * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
      * <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -353,8 +357,9 @@ public final class DistributedSortedMap<K, V> {
     }
 
     /**
-     * Removes the entry if there is one. With <code>value</code> or <code>revision</code>, only if the
-     * entry has them. Returns whether it did. Values are compared as by <code>compareAndSet</code>.
+     * Removes the entry, and returns whether it did. If <code>value</code> or <code>revision</code> is
+     * given, the entry is removed only if it has that value or revision. Values are compared as by
+     * <code>compareAndSet</code>.
      *
      * @param options <code>revision</code> (Long), <code>value</code> (V), <code>timeout</code>
      */
@@ -388,8 +393,8 @@ public final class DistributedSortedMap<K, V> {
      * Lets the entry expire <code>ttl</code> seconds from now, or never with
      * <code>Quorate.FOREVER</code>, and keeps its value. Returns false if there is no entry.
      *
-     * <p>The entry gets a new revision, watches report a <code>put</code>, and an entry of a session no
-     * longer ends with it.
+     * <p>The entry gets a new revision, watches report a <code>put</code>, and an entry that was bound to
+     * a session becomes independent of that session.
      *
      * @param ttl <code>Quorate.FOREVER</code>: never.
      *
@@ -401,13 +406,13 @@ public final class DistributedSortedMap<K, V> {
 
     /**
      * Adds <code>n</code>, which may be negative, to the entry's int and returns the sum. A missing entry
-     * counts as 0; without <code>create</code> it fails with NotFoundException. Throws
-     * InvalidArgumentException if the value is not an int, and OverflowRefusedException if the sum is
-     * beyond 64 bits; then nothing changes.
+     * counts as 0. If <code>create</code> is false, a missing entry fails with NotFoundException instead.
+     * Throws InvalidArgumentException if the value is not an int, and OverflowRefusedException if the sum
+     * is beyond 64 bits; then nothing changes.
      *
-     * <p>Without <code>ttl</code> or <code>session</code>, the entry keeps its expiry or session.
-     * <code>ttl</code> starts again with each call. For a rate limit, add <code>keepLifetime</code>: then
-     * only the call that creates the entry starts it.
+     * <p>Without <code>ttl</code> or <code>session</code>, the entry keeps its expiry or session. Each
+     * call with <code>ttl</code> restarts the time to live. For a rate limit, add
+     * <code>keepLifetime</code>: then the time to live is set only by the call that creates the entry.
      *
      * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>ttl</code> (Duration),
      * <code>session</code> (Boolean), <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -417,9 +422,9 @@ public final class DistributedSortedMap<K, V> {
     }
 
     /**
-     * Adds 1 to the entry's int, unless the entry has counted <code>member</code> before. So it counts
-     * the parts of a job that are done, even if a part reports twice. A member is a str, bytes or int,
-     * like a key.
+     * Adds 1 to the entry's int, unless the entry has counted <code>member</code> before. For example, it
+     * can count the finished parts of a job correctly even if a part reports twice. A member is a str,
+     * bytes or int, like a key.
      *
      * <p>A missing entry counts as 0. A new member sets the entry's lifetime as <code>increment</code>
      * does. The entry forgets its members when it is removed, expires or is put again. Throws
@@ -445,8 +450,9 @@ public final class DistributedSortedMap<K, V> {
     }
 
     /**
-     * Waits until at least one key no longer has the revision that is given for it, where 0 means no
-     * entry. Returns the keys that it found changed, each with its entry, or nothing if that is gone.
+     * Waits until at least one key's revision differs from the revision given in <code>revisions</code>.
+     * Revision 0 means that the key has no entry. Returns each changed key with its entry, or with
+     * nothing if the entry is gone.
      *
      * <p>It returns at once if a key has changed already, so no change between two calls is missed. It
      * watches keys as <code>waitFor</code> does.
@@ -476,8 +482,8 @@ public final class DistributedSortedMap<K, V> {
     }
 
     /**
-     * Returns the values of those <code>keys</code> that have entries. Each page of up to 1,000 keys and
-     * 256 KiB of one partition is read atomically.
+     * Returns the values of the <code>keys</code> that have entries. The keys are read in pages, and each
+     * page is read atomically. A page holds up to 1,000 keys and 256 KiB from one partition.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -486,9 +492,9 @@ public final class DistributedSortedMap<K, V> {
     }
 
     /**
-     * Sets all these entries, many in one command. A command sets up to 160 entries and 1 MiB of one
-     * partition, and is atomic. With <code>session</code> or <code>keepLifetime</code>, it sets up to 80.
-     * If the call fails, some commands may have taken effect.
+     * Sets all these entries, in batches. Each batch is one atomic command, and holds up to 160 entries
+     * and 1 MiB for one partition. With <code>session</code> or <code>keepLifetime</code>, a batch holds
+     * up to 80 entries. If the call fails, some batches may have taken effect.
      *
      * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
      * <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -500,8 +506,8 @@ public final class DistributedSortedMap<K, V> {
     /**
      * Watches the changes from now on.
      *
-     * <p>- <code>key</code> or <code>prefix</code> limit the events to a key, or to keys of that type
-     * with this prefix. Events that concern all keys always come.
+     * <p>- <code>key</code> or <code>prefix</code> limit the events to a key, or to keys that have the
+     * prefix's type and start with the prefix. Events that concern all keys always come.
      *
      * <p>- <code>position</code> continues where another watch stopped, or after what a client has seen.
      *
@@ -510,11 +516,12 @@ public final class DistributedSortedMap<K, V> {
      *
      * <p>- <code>previous</code> adds the values that were replaced.
      *
-     * <p>- <code>progress</code> adds a <code>progress</code> event after the listing, even if that is
-     * empty, and, at most once a second, when <code>position</code> has moved on without an event.
+     * <p>- <code>progress</code> adds a <code>progress</code> event after the listing, even if the
+     * listing is empty. It also adds one, at most once a second, when <code>position</code> has advanced
+     * without an event.
      *
-     * <p>A watch does not create the primitive. If there is none, it waits for its creation and begins
-     * with the first event.
+     * <p>A watch does not create the primitive. If the primitive does not exist, the watch waits until it
+     * is created, and begins with the first event.
      *
      * @param options <code>key</code> (K), <code>prefix</code> (K), <code>position</code> (String),
      * <code>initial</code> (Boolean), <code>previous</code> (Boolean), <code>progress</code> (Boolean),
@@ -543,11 +550,11 @@ public final class DistributedSortedMap<K, V> {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until the holders have released
-     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-     * another type.
+     * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+     * grant until those holders have released theirs. The deletion of a map or a group waits for those
+     * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+     * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+     * background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -613,7 +620,8 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Returns the entry of <code>key</code>, or else the last one before it; nothing if there is none.
+         * Returns the entry with the greatest key that is at most <code>key</code>, or nothing if there is
+         * none.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -622,7 +630,8 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Returns the entry of <code>key</code>, or else the first one after it; nothing if there is none.
+         * Returns the entry with the smallest key that is at least <code>key</code>, or nothing if there is
+         * none.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -650,8 +659,8 @@ public final class DistributedSortedMap<K, V> {
 
         /**
          * Removes the first entry and returns its key and value, or nothing if the map is empty. A call that
-         * is cancelled, or fails without an outcome, may have removed the entry. With several partitions, an
-         * earlier entry may be added meanwhile.
+         * is cancelled, or fails without an outcome, may have removed the entry. With several partitions, the
+         * call is not atomic: another client may add a smaller key while it runs.
          *
          * @param options <code>timeout</code>
          */
@@ -669,13 +678,14 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Adds an entry with a new key, and returns the key: <code>prefix</code> and a number of 16 digits,
-         * as in <code>job-0000000000000042</code>. Numbers only grow and are never used again, so the entries
-         * of a prefix are in the order of their calls. Some numbers may be skipped.
+         * Adds an entry with a new key, and returns the key. The key is <code>prefix</code> followed by a
+         * 16-digit number, as in <code>job-0000000000000042</code>. Numbers only grow and are never reused,
+         * so the entries with one prefix are sorted in the order in which they were appended. Some numbers
+         * may be skipped.
          *
          * <p><code>ttl</code> and <code>session</code> are as in <code>put</code>. If the call is cancelled,
-         * an entry of the session is removed again. With several partitions, calls that overlap may become
-         * visible in another order.
+         * an entry that it created with <code>session</code> is removed again. With several partitions, the
+         * entries of concurrent calls may become visible in a different order than their numbers.
          *
          * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
          */
@@ -684,8 +694,8 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Returns the number of entries of a range, or of a prefix. It reads their keys, in pages like those
-         * of <code>range</code>; <code>size</code> counts all entries without reading any.
+         * Returns the number of entries in a range, or with a prefix. The call reads all their keys, in pages
+         * as <code>range</code> does. To count all entries without reading them, use <code>size</code>.
          *
          * @param options <code>start</code> (K), <code>end</code> (K), <code>prefix</code> (K),
          * <code>read</code> (ReadLevel), <code>timeout</code>
@@ -741,9 +751,9 @@ public final class DistributedSortedMap<K, V> {
         /**
          * Returns whether the entry's value has <code>revision</code>, where 0 means that there is no entry.
          *
-         * <p>As a step of a transaction, it fails the transaction if the revision differs. That makes the
-         * other steps conditional on an entry that was only read. It changes nothing, causes no event, and
-         * needs only the right to read. Needs feature level 15.
+         * <p>As a step of a transaction, it fails the transaction if the revision differs. So the other steps
+         * can depend on an entry that the transaction does not write. The check changes nothing, causes no
+         * event, and needs only the right to read. Needs feature level 15.
          *
          * @param options <code>timeout</code>
          */
@@ -773,8 +783,8 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Sets the entry if there is none. Returns whether it did. <code>keepLifetime</code> makes no
-         * difference.
+         * Sets the entry if the key has no entry yet. Returns whether it did. <code>keepLifetime</code> has
+         * no effect here.
          *
          * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
          * <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -794,11 +804,12 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Sets the entry to <code>updated</code> if there is one and its value is <code>old</code>. Returns
-         * whether it did. Both values together may have 1 MiB encoded.
+         * Sets the entry to <code>updated</code> if it exists and its value is <code>old</code>. Returns
+         * whether it did. The two encoded values together may have at most 1 MiB.
          *
-         * <p>It finds an equal value in any stored form, such as a dict in another order. If the stored bytes
-         * differ from the encoding of <code>old</code>, the call can take two more round trips.
+         * <p>An equal value matches even if it is stored in another form, such as a dict with its keys in
+         * another order. If the stored bytes differ from the encoding of <code>old</code>, the call can take
+         * two more round trips.
          *
          * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
          * <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -808,8 +819,9 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Removes the entry if there is one. With <code>value</code> or <code>revision</code>, only if the
-         * entry has them. Returns whether it did. Values are compared as by <code>compareAndSet</code>.
+         * Removes the entry, and returns whether it did. If <code>value</code> or <code>revision</code> is
+         * given, the entry is removed only if it has that value or revision. Values are compared as by
+         * <code>compareAndSet</code>.
          *
          * @param options <code>revision</code> (Long), <code>value</code> (V), <code>timeout</code>
          */
@@ -843,8 +855,8 @@ public final class DistributedSortedMap<K, V> {
          * Lets the entry expire <code>ttl</code> seconds from now, or never with
          * <code>Quorate.FOREVER</code>, and keeps its value. Returns false if there is no entry.
          *
-         * <p>The entry gets a new revision, watches report a <code>put</code>, and an entry of a session no
-         * longer ends with it.
+         * <p>The entry gets a new revision, watches report a <code>put</code>, and an entry that was bound to
+         * a session becomes independent of that session.
          *
          * @param ttl <code>Quorate.FOREVER</code>: never.
          *
@@ -856,13 +868,13 @@ public final class DistributedSortedMap<K, V> {
 
         /**
          * Adds <code>n</code>, which may be negative, to the entry's int and returns the sum. A missing entry
-         * counts as 0; without <code>create</code> it fails with NotFoundException. Throws
-         * InvalidArgumentException if the value is not an int, and OverflowRefusedException if the sum is
-         * beyond 64 bits; then nothing changes.
+         * counts as 0. If <code>create</code> is false, a missing entry fails with NotFoundException instead.
+         * Throws InvalidArgumentException if the value is not an int, and OverflowRefusedException if the sum
+         * is beyond 64 bits; then nothing changes.
          *
-         * <p>Without <code>ttl</code> or <code>session</code>, the entry keeps its expiry or session.
-         * <code>ttl</code> starts again with each call. For a rate limit, add <code>keepLifetime</code>: then
-         * only the call that creates the entry starts it.
+         * <p>Without <code>ttl</code> or <code>session</code>, the entry keeps its expiry or session. Each
+         * call with <code>ttl</code> restarts the time to live. For a rate limit, add
+         * <code>keepLifetime</code>: then the time to live is set only by the call that creates the entry.
          *
          * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>ttl</code> (Duration),
          * <code>session</code> (Boolean), <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -872,9 +884,9 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Adds 1 to the entry's int, unless the entry has counted <code>member</code> before. So it counts
-         * the parts of a job that are done, even if a part reports twice. A member is a str, bytes or int,
-         * like a key.
+         * Adds 1 to the entry's int, unless the entry has counted <code>member</code> before. For example, it
+         * can count the finished parts of a job correctly even if a part reports twice. A member is a str,
+         * bytes or int, like a key.
          *
          * <p>A missing entry counts as 0. A new member sets the entry's lifetime as <code>increment</code>
          * does. The entry forgets its members when it is removed, expires or is put again. Throws
@@ -900,8 +912,9 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Waits until at least one key no longer has the revision that is given for it, where 0 means no
-         * entry. Returns the keys that it found changed, each with its entry, or nothing if that is gone.
+         * Waits until at least one key's revision differs from the revision given in <code>revisions</code>.
+         * Revision 0 means that the key has no entry. Returns each changed key with its entry, or with
+         * nothing if the entry is gone.
          *
          * <p>It returns at once if a key has changed already, so no change between two calls is missed. It
          * watches keys as <code>waitFor</code> does.
@@ -931,8 +944,8 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Returns the values of those <code>keys</code> that have entries. Each page of up to 1,000 keys and
-         * 256 KiB of one partition is read atomically.
+         * Returns the values of the <code>keys</code> that have entries. The keys are read in pages, and each
+         * page is read atomically. A page holds up to 1,000 keys and 256 KiB from one partition.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -941,9 +954,9 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Sets all these entries, many in one command. A command sets up to 160 entries and 1 MiB of one
-         * partition, and is atomic. With <code>session</code> or <code>keepLifetime</code>, it sets up to 80.
-         * If the call fails, some commands may have taken effect.
+         * Sets all these entries, in batches. Each batch is one atomic command, and holds up to 160 entries
+         * and 1 MiB for one partition. With <code>session</code> or <code>keepLifetime</code>, a batch holds
+         * up to 80 entries. If the call fails, some batches may have taken effect.
          *
          * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
          * <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -964,11 +977,11 @@ public final class DistributedSortedMap<K, V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -1025,7 +1038,8 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Returns the entry of <code>key</code>, or else the last one before it; nothing if there is none.
+         * Returns the entry with the greatest key that is at most <code>key</code>, or nothing if there is
+         * none.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -1039,7 +1053,8 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Returns the entry of <code>key</code>, or else the first one after it; nothing if there is none.
+         * Returns the entry with the smallest key that is at least <code>key</code>, or nothing if there is
+         * none.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -1082,8 +1097,8 @@ public final class DistributedSortedMap<K, V> {
 
         /**
          * Removes the first entry and returns its key and value, or nothing if the map is empty. A call that
-         * is cancelled, or fails without an outcome, may have removed the entry. With several partitions, an
-         * earlier entry may be added meanwhile.
+         * is cancelled, or fails without an outcome, may have removed the entry. With several partitions, the
+         * call is not atomic: another client may add a smaller key while it runs.
          *
          * @param options <code>timeout</code>
          */
@@ -1103,13 +1118,14 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Adds an entry with a new key, and returns the key: <code>prefix</code> and a number of 16 digits,
-         * as in <code>job-0000000000000042</code>. Numbers only grow and are never used again, so the entries
-         * of a prefix are in the order of their calls. Some numbers may be skipped.
+         * Adds an entry with a new key, and returns the key. The key is <code>prefix</code> followed by a
+         * 16-digit number, as in <code>job-0000000000000042</code>. Numbers only grow and are never reused,
+         * so the entries with one prefix are sorted in the order in which they were appended. Some numbers
+         * may be skipped.
          *
          * <p><code>ttl</code> and <code>session</code> are as in <code>put</code>. If the call is cancelled,
-         * an entry of the session is removed again. With several partitions, calls that overlap may become
-         * visible in another order.
+         * an entry that it created with <code>session</code> is removed again. With several partitions, the
+         * entries of concurrent calls may become visible in a different order than their numbers.
          *
          * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
          */
@@ -1123,8 +1139,8 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Returns the number of entries of a range, or of a prefix. It reads their keys, in pages like those
-         * of <code>range</code>; <code>size</code> counts all entries without reading any.
+         * Returns the number of entries in a range, or with a prefix. The call reads all their keys, in pages
+         * as <code>range</code> does. To count all entries without reading them, use <code>size</code>.
          *
          * @param options <code>start</code> (K), <code>end</code> (K), <code>prefix</code> (K),
          * <code>read</code> (ReadLevel), <code>timeout</code>
@@ -1202,9 +1218,9 @@ public final class DistributedSortedMap<K, V> {
         /**
          * Returns whether the entry's value has <code>revision</code>, where 0 means that there is no entry.
          *
-         * <p>As a step of a transaction, it fails the transaction if the revision differs. That makes the
-         * other steps conditional on an entry that was only read. It changes nothing, causes no event, and
-         * needs only the right to read. Needs feature level 15.
+         * <p>As a step of a transaction, it fails the transaction if the revision differs. So the other steps
+         * can depend on an entry that the transaction does not write. The check changes nothing, causes no
+         * event, and needs only the right to read. Needs feature level 15.
          *
          * @param options <code>timeout</code>
          */
@@ -1252,8 +1268,8 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Sets the entry if there is none. Returns whether it did. <code>keepLifetime</code> makes no
-         * difference.
+         * Sets the entry if the key has no entry yet. Returns whether it did. <code>keepLifetime</code> has
+         * no effect here.
          *
          * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
          * <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -1288,11 +1304,12 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Sets the entry to <code>updated</code> if there is one and its value is <code>old</code>. Returns
-         * whether it did. Both values together may have 1 MiB encoded.
+         * Sets the entry to <code>updated</code> if it exists and its value is <code>old</code>. Returns
+         * whether it did. The two encoded values together may have at most 1 MiB.
          *
-         * <p>It finds an equal value in any stored form, such as a dict in another order. If the stored bytes
-         * differ from the encoding of <code>old</code>, the call can take two more round trips.
+         * <p>An equal value matches even if it is stored in another form, such as a dict with its keys in
+         * another order. If the stored bytes differ from the encoding of <code>old</code>, the call can take
+         * two more round trips.
          *
          * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
          * <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -1312,8 +1329,9 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Removes the entry if there is one. With <code>value</code> or <code>revision</code>, only if the
-         * entry has them. Returns whether it did. Values are compared as by <code>compareAndSet</code>.
+         * Removes the entry, and returns whether it did. If <code>value</code> or <code>revision</code> is
+         * given, the entry is removed only if it has that value or revision. Values are compared as by
+         * <code>compareAndSet</code>.
          *
          * @param options <code>revision</code> (Long), <code>value</code> (V), <code>timeout</code>
          */
@@ -1361,8 +1379,8 @@ public final class DistributedSortedMap<K, V> {
          * Lets the entry expire <code>ttl</code> seconds from now, or never with
          * <code>Quorate.FOREVER</code>, and keeps its value. Returns false if there is no entry.
          *
-         * <p>The entry gets a new revision, watches report a <code>put</code>, and an entry of a session no
-         * longer ends with it.
+         * <p>The entry gets a new revision, watches report a <code>put</code>, and an entry that was bound to
+         * a session becomes independent of that session.
          *
          * @param ttl <code>Quorate.FOREVER</code>: never.
          *
@@ -1378,13 +1396,13 @@ public final class DistributedSortedMap<K, V> {
 
         /**
          * Adds <code>n</code>, which may be negative, to the entry's int and returns the sum. A missing entry
-         * counts as 0; without <code>create</code> it fails with NotFoundException. Throws
-         * InvalidArgumentException if the value is not an int, and OverflowRefusedException if the sum is
-         * beyond 64 bits; then nothing changes.
+         * counts as 0. If <code>create</code> is false, a missing entry fails with NotFoundException instead.
+         * Throws InvalidArgumentException if the value is not an int, and OverflowRefusedException if the sum
+         * is beyond 64 bits; then nothing changes.
          *
-         * <p>Without <code>ttl</code> or <code>session</code>, the entry keeps its expiry or session.
-         * <code>ttl</code> starts again with each call. For a rate limit, add <code>keepLifetime</code>: then
-         * only the call that creates the entry starts it.
+         * <p>Without <code>ttl</code> or <code>session</code>, the entry keeps its expiry or session. Each
+         * call with <code>ttl</code> restarts the time to live. For a rate limit, add
+         * <code>keepLifetime</code>: then the time to live is set only by the call that creates the entry.
          *
          * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>ttl</code> (Duration),
          * <code>session</code> (Boolean), <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -1402,9 +1420,9 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Adds 1 to the entry's int, unless the entry has counted <code>member</code> before. So it counts
-         * the parts of a job that are done, even if a part reports twice. A member is a str, bytes or int,
-         * like a key.
+         * Adds 1 to the entry's int, unless the entry has counted <code>member</code> before. For example, it
+         * can count the finished parts of a job correctly even if a part reports twice. A member is a str,
+         * bytes or int, like a key.
          *
          * <p>A missing entry counts as 0. A new member sets the entry's lifetime as <code>increment</code>
          * does. The entry forgets its members when it is removed, expires or is put again. Throws
@@ -1441,8 +1459,9 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Waits until at least one key no longer has the revision that is given for it, where 0 means no
-         * entry. Returns the keys that it found changed, each with its entry, or nothing if that is gone.
+         * Waits until at least one key's revision differs from the revision given in <code>revisions</code>.
+         * Revision 0 means that the key has no entry. Returns each changed key with its entry, or with
+         * nothing if the entry is gone.
          *
          * <p>It returns at once if a key has changed already, so no change between two calls is missed. It
          * watches keys as <code>waitFor</code> does.
@@ -1480,8 +1499,8 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Returns the values of those <code>keys</code> that have entries. Each page of up to 1,000 keys and
-         * 256 KiB of one partition is read atomically.
+         * Returns the values of the <code>keys</code> that have entries. The keys are read in pages, and each
+         * page is read atomically. A page holds up to 1,000 keys and 256 KiB from one partition.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -1494,9 +1513,9 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Sets all these entries, many in one command. A command sets up to 160 entries and 1 MiB of one
-         * partition, and is atomic. With <code>session</code> or <code>keepLifetime</code>, it sets up to 80.
-         * If the call fails, some commands may have taken effect.
+         * Sets all these entries, in batches. Each batch is one atomic command, and holds up to 160 entries
+         * and 1 MiB for one partition. With <code>session</code> or <code>keepLifetime</code>, a batch holds
+         * up to 80 entries. If the call fails, some batches may have taken effect.
          *
          * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
          * <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -1523,11 +1542,11 @@ public final class DistributedSortedMap<K, V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

@@ -7,9 +7,9 @@ import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 
 /**
- * A set whose elements are in order: ints, then bytes, then strs, each in its own order (strs by code
- * point). It has all methods of <code>DistributedSet</code>, and finds neighbours, ranges and both
- * ends.
+ * A set whose elements are sorted. Ints come first, then bytes, then strs. Strs are sorted by code
+ * point. A sorted set has all methods of <code>DistributedSet</code>. It can also find an element's
+ * neighbours, a range of elements, and the first and last elements.
  *
  * <p>Like a sorted map, it has one partition by default, so that each call sees and changes one
  * consistent state. With <code>partitions</code> (1 to 1,024), given when the set is created,
@@ -43,8 +43,7 @@ public final class DistributedSortedSet<K> {
     }
 
     /**
-     * Returns <code>element</code> if the set has it, or else the last one before it; nothing if there is
-     * none.
+     * Returns the greatest element that is at most <code>element</code>, or nothing if there is none.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -53,8 +52,7 @@ public final class DistributedSortedSet<K> {
     }
 
     /**
-     * Returns <code>element</code> if the set has it, or else the first one after it; nothing if there is
-     * none.
+     * Returns the smallest element that is at least <code>element</code>, or nothing if there is none.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -82,8 +80,8 @@ public final class DistributedSortedSet<K> {
 
     /**
      * Removes the first element and returns it, or nothing if the set is empty. A call that is cancelled,
-     * or fails without an outcome, may have removed the element. With several partitions, an earlier
-     * element may be added meanwhile.
+     * or fails without an outcome, may have removed the element. With several partitions, the call is not
+     * atomic: another client may add a smaller element while it runs.
      *
      * @param options <code>timeout</code>
      */
@@ -101,8 +99,8 @@ public final class DistributedSortedSet<K> {
     }
 
     /**
-     * Adds a new element and returns it: <code>prefix</code> and a number of 16 digits. Numbers only grow
-     * and are never used again; see <code>append</code>.
+     * Adds a new element and returns it. The element is <code>prefix</code> followed by a 16-digit
+     * number. Numbers only grow and are never reused; see <code>append</code>.
      *
      * @param options <code>ttl</code> (Duration), <code>timeout</code>
      */
@@ -112,12 +110,12 @@ public final class DistributedSortedSet<K> {
 
     /**
      * Iterates over the elements from <code>start</code> to before <code>end</code>, in order. A bound of
-     * nothing leaves that side open. <code>limit</code> is the most elements to return.
-     * <code>reverse</code> begins with the last one.
+     * nothing leaves that side open. <code>limit</code> is the maximum number of elements to return.
+     * <code>reverse</code> iterates from the last element backwards.
      *
-     * <p>Elements are read in pages of up to 1,000, each atomically; <code>pages</code> shows them with
-     * their positions. An element that exists throughout comes exactly once. Throws DeletedException if
-     * the set is deleted meanwhile.
+     * <p>Elements are read in pages of up to 1,000, and each page is read atomically. <code>pages</code>
+     * yields the pages with their positions. An element that exists during the whole iteration is yielded
+     * exactly once. Throws DeletedException if the set is deleted meanwhile.
      *
      * @param options <code>start</code> (K), <code>end</code> (K), <code>limit</code> (Long),
      * <code>reverse</code> (Boolean), <code>read</code> (ReadLevel), <code>timeout</code>
@@ -133,8 +131,8 @@ public final class DistributedSortedSet<K> {
     }
 
     /**
-     * Iterates over the elements that begin with <code>prefix</code> and are of its type, like
-     * <code>range</code>.
+     * Iterates like <code>range</code> over the elements that begin with <code>prefix</code>. Only
+     * elements of the same type as <code>prefix</code>, str or bytes, match.
      *
      * @param options <code>limit</code> (Long), <code>reverse</code> (Boolean), <code>read</code>
      * (ReadLevel), <code>timeout</code>
@@ -149,9 +147,9 @@ public final class DistributedSortedSet<K> {
     }
 
     /**
-     * Iterates over the pages of a range, or of a prefix. Each page has the <code>items</code> and the
-     * <code>position</code> at which it shows the set: all changes of every partition up to there, and no
-     * later one. An empty range has one page.
+     * Iterates over the pages of a range, or of a prefix. Each page has <code>items</code> and a
+     * <code>position</code>. The page reflects all changes of every partition up to that position, and no
+     * later change. An empty range has one page.
      *
      * @param options <code>start</code> (K), <code>end</code> (K), <code>prefix</code> (K),
      * <code>limit</code> (Long), <code>reverse</code> (Boolean), <code>read</code> (ReadLevel),
@@ -180,8 +178,9 @@ public final class DistributedSortedSet<K> {
     }
 
     /**
-     * Returns the number of elements of a range, or of a prefix. It reads them, in pages like those of
-     * <code>range</code>; <code>size</code> counts all elements without reading any.
+     * Returns the number of elements in a range, or with a prefix. The call reads all those elements, in
+     * pages as <code>range</code> does. To count all elements without reading them, use
+     * <code>size</code>.
      *
      * @param options <code>start</code> (K), <code>end</code> (K), <code>prefix</code> (K),
      * <code>read</code> (ReadLevel), <code>timeout</code>
@@ -207,8 +206,8 @@ public final class DistributedSortedSet<K> {
     }
 
     /**
-     * Adds the element. Returns false if the set already had it; then only its time to live changes: to
-     * <code>ttl</code> from now on, or forever without one.
+     * Adds the element. Returns false if the set already had it. In that case only the element's time to
+     * live changes: it expires <code>ttl</code> from now, or never if <code>ttl</code> is absent.
      *
      * @param options <code>ttl</code> (Duration), <code>timeout</code>
      */
@@ -235,8 +234,9 @@ public final class DistributedSortedSet<K> {
     }
 
     /**
-     * Adds all elements, like <code>add</code>, and returns how many were new. A command adds up to 200
-     * elements of one partition and is atomic. If the call fails, some elements may have been added.
+     * Adds all elements, like <code>add</code>, and returns how many were new. The elements are sent in
+     * atomic batches, each with up to 200 elements for one partition. If the call fails, some elements
+     * may have been added.
      *
      * @param options <code>ttl</code> (Duration), <code>timeout</code>
      */
@@ -245,8 +245,8 @@ public final class DistributedSortedSet<K> {
     }
 
     /**
-     * Removes the elements and returns how many the set had, in commands like those of
-     * <code>addAll</code>.
+     * Removes the elements, and returns how many of them were in the set. The elements are sent in
+     * batches, as by <code>addAll</code>.
      *
      * @param options <code>timeout</code>
      */
@@ -255,9 +255,9 @@ public final class DistributedSortedSet<K> {
     }
 
     /**
-     * Removes every element that is not in <code>elements</code>, and returns how many it removed. A
-     * command goes through up to 200 elements of one partition and is atomic. An element that is added
-     * meanwhile may stay. If the call fails, some elements may have been removed.
+     * Removes every element that is not in <code>elements</code>, and returns how many it removed. The
+     * work is done in atomic batches, each of which checks up to 200 elements of one partition. An
+     * element that is added meanwhile may stay. If the call fails, some elements may have been removed.
      *
      * @param options <code>timeout</code>
      */
@@ -286,8 +286,8 @@ public final class DistributedSortedSet<K> {
     /**
      * Watches the changes from now on.
      *
-     * <p>- <code>key</code> or <code>prefix</code> limit the events to a key, or to keys of that type
-     * with this prefix. Events that concern all keys always come.
+     * <p>- <code>key</code> or <code>prefix</code> limit the events to a key, or to keys that have the
+     * prefix's type and start with the prefix. Events that concern all keys always come.
      *
      * <p>- <code>position</code> continues where another watch stopped, or after what a client has seen.
      *
@@ -296,11 +296,12 @@ public final class DistributedSortedSet<K> {
      *
      * <p>- <code>previous</code> adds the values that were replaced.
      *
-     * <p>- <code>progress</code> adds a <code>progress</code> event after the listing, even if that is
-     * empty, and, at most once a second, when <code>position</code> has moved on without an event.
+     * <p>- <code>progress</code> adds a <code>progress</code> event after the listing, even if the
+     * listing is empty. It also adds one, at most once a second, when <code>position</code> has advanced
+     * without an event.
      *
-     * <p>A watch does not create the primitive. If there is none, it waits for its creation and begins
-     * with the first event.
+     * <p>A watch does not create the primitive. If the primitive does not exist, the watch waits until it
+     * is created, and begins with the first event.
      *
      * @param options <code>key</code> (K), <code>prefix</code> (K), <code>position</code> (String),
      * <code>initial</code> (Boolean), <code>previous</code> (Boolean), <code>progress</code> (Boolean),
@@ -329,11 +330,11 @@ public final class DistributedSortedSet<K> {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until the holders have released
-     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-     * another type.
+     * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+     * grant until those holders have released theirs. The deletion of a map or a group waits for those
+     * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+     * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+     * background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -383,8 +384,7 @@ public final class DistributedSortedSet<K> {
         }
 
         /**
-         * Returns <code>element</code> if the set has it, or else the last one before it; nothing if there is
-         * none.
+         * Returns the greatest element that is at most <code>element</code>, or nothing if there is none.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -393,8 +393,7 @@ public final class DistributedSortedSet<K> {
         }
 
         /**
-         * Returns <code>element</code> if the set has it, or else the first one after it; nothing if there is
-         * none.
+         * Returns the smallest element that is at least <code>element</code>, or nothing if there is none.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -422,8 +421,8 @@ public final class DistributedSortedSet<K> {
 
         /**
          * Removes the first element and returns it, or nothing if the set is empty. A call that is cancelled,
-         * or fails without an outcome, may have removed the element. With several partitions, an earlier
-         * element may be added meanwhile.
+         * or fails without an outcome, may have removed the element. With several partitions, the call is not
+         * atomic: another client may add a smaller element while it runs.
          *
          * @param options <code>timeout</code>
          */
@@ -441,8 +440,8 @@ public final class DistributedSortedSet<K> {
         }
 
         /**
-         * Adds a new element and returns it: <code>prefix</code> and a number of 16 digits. Numbers only grow
-         * and are never used again; see <code>append</code>.
+         * Adds a new element and returns it. The element is <code>prefix</code> followed by a 16-digit
+         * number. Numbers only grow and are never reused; see <code>append</code>.
          *
          * @param options <code>ttl</code> (Duration), <code>timeout</code>
          */
@@ -451,8 +450,9 @@ public final class DistributedSortedSet<K> {
         }
 
         /**
-         * Returns the number of elements of a range, or of a prefix. It reads them, in pages like those of
-         * <code>range</code>; <code>size</code> counts all elements without reading any.
+         * Returns the number of elements in a range, or with a prefix. The call reads all those elements, in
+         * pages as <code>range</code> does. To count all elements without reading them, use
+         * <code>size</code>.
          *
          * @param options <code>start</code> (K), <code>end</code> (K), <code>prefix</code> (K),
          * <code>read</code> (ReadLevel), <code>timeout</code>
@@ -478,8 +478,8 @@ public final class DistributedSortedSet<K> {
         }
 
         /**
-         * Adds the element. Returns false if the set already had it; then only its time to live changes: to
-         * <code>ttl</code> from now on, or forever without one.
+         * Adds the element. Returns false if the set already had it. In that case only the element's time to
+         * live changes: it expires <code>ttl</code> from now, or never if <code>ttl</code> is absent.
          *
          * @param options <code>ttl</code> (Duration), <code>timeout</code>
          */
@@ -506,8 +506,9 @@ public final class DistributedSortedSet<K> {
         }
 
         /**
-         * Adds all elements, like <code>add</code>, and returns how many were new. A command adds up to 200
-         * elements of one partition and is atomic. If the call fails, some elements may have been added.
+         * Adds all elements, like <code>add</code>, and returns how many were new. The elements are sent in
+         * atomic batches, each with up to 200 elements for one partition. If the call fails, some elements
+         * may have been added.
          *
          * @param options <code>ttl</code> (Duration), <code>timeout</code>
          */
@@ -516,8 +517,8 @@ public final class DistributedSortedSet<K> {
         }
 
         /**
-         * Removes the elements and returns how many the set had, in commands like those of
-         * <code>addAll</code>.
+         * Removes the elements, and returns how many of them were in the set. The elements are sent in
+         * batches, as by <code>addAll</code>.
          *
          * @param options <code>timeout</code>
          */
@@ -526,9 +527,9 @@ public final class DistributedSortedSet<K> {
         }
 
         /**
-         * Removes every element that is not in <code>elements</code>, and returns how many it removed. A
-         * command goes through up to 200 elements of one partition and is atomic. An element that is added
-         * meanwhile may stay. If the call fails, some elements may have been removed.
+         * Removes every element that is not in <code>elements</code>, and returns how many it removed. The
+         * work is done in atomic batches, each of which checks up to 200 elements of one partition. An
+         * element that is added meanwhile may stay. If the call fails, some elements may have been removed.
          *
          * @param options <code>timeout</code>
          */
@@ -566,11 +567,11 @@ public final class DistributedSortedSet<K> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -627,8 +628,7 @@ public final class DistributedSortedSet<K> {
         }
 
         /**
-         * Returns <code>element</code> if the set has it, or else the last one before it; nothing if there is
-         * none.
+         * Returns the greatest element that is at most <code>element</code>, or nothing if there is none.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -642,8 +642,7 @@ public final class DistributedSortedSet<K> {
         }
 
         /**
-         * Returns <code>element</code> if the set has it, or else the first one after it; nothing if there is
-         * none.
+         * Returns the smallest element that is at least <code>element</code>, or nothing if there is none.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -686,8 +685,8 @@ public final class DistributedSortedSet<K> {
 
         /**
          * Removes the first element and returns it, or nothing if the set is empty. A call that is cancelled,
-         * or fails without an outcome, may have removed the element. With several partitions, an earlier
-         * element may be added meanwhile.
+         * or fails without an outcome, may have removed the element. With several partitions, the call is not
+         * atomic: another client may add a smaller element while it runs.
          *
          * @param options <code>timeout</code>
          */
@@ -707,8 +706,8 @@ public final class DistributedSortedSet<K> {
         }
 
         /**
-         * Adds a new element and returns it: <code>prefix</code> and a number of 16 digits. Numbers only grow
-         * and are never used again; see <code>append</code>.
+         * Adds a new element and returns it. The element is <code>prefix</code> followed by a 16-digit
+         * number. Numbers only grow and are never reused; see <code>append</code>.
          *
          * @param options <code>ttl</code> (Duration), <code>timeout</code>
          */
@@ -720,8 +719,9 @@ public final class DistributedSortedSet<K> {
         }
 
         /**
-         * Returns the number of elements of a range, or of a prefix. It reads them, in pages like those of
-         * <code>range</code>; <code>size</code> counts all elements without reading any.
+         * Returns the number of elements in a range, or with a prefix. The call reads all those elements, in
+         * pages as <code>range</code> does. To count all elements without reading them, use
+         * <code>size</code>.
          *
          * @param options <code>start</code> (K), <code>end</code> (K), <code>prefix</code> (K),
          * <code>read</code> (ReadLevel), <code>timeout</code>
@@ -757,8 +757,8 @@ public final class DistributedSortedSet<K> {
         }
 
         /**
-         * Adds the element. Returns false if the set already had it; then only its time to live changes: to
-         * <code>ttl</code> from now on, or forever without one.
+         * Adds the element. Returns false if the set already had it. In that case only the element's time to
+         * live changes: it expires <code>ttl</code> from now, or never if <code>ttl</code> is absent.
          *
          * @param options <code>ttl</code> (Duration), <code>timeout</code>
          */
@@ -796,8 +796,9 @@ public final class DistributedSortedSet<K> {
         }
 
         /**
-         * Adds all elements, like <code>add</code>, and returns how many were new. A command adds up to 200
-         * elements of one partition and is atomic. If the call fails, some elements may have been added.
+         * Adds all elements, like <code>add</code>, and returns how many were new. The elements are sent in
+         * atomic batches, each with up to 200 elements for one partition. If the call fails, some elements
+         * may have been added.
          *
          * @param options <code>ttl</code> (Duration), <code>timeout</code>
          */
@@ -809,8 +810,8 @@ public final class DistributedSortedSet<K> {
         }
 
         /**
-         * Removes the elements and returns how many the set had, in commands like those of
-         * <code>addAll</code>.
+         * Removes the elements, and returns how many of them were in the set. The elements are sent in
+         * batches, as by <code>addAll</code>.
          *
          * @param options <code>timeout</code>
          */
@@ -821,9 +822,9 @@ public final class DistributedSortedSet<K> {
         }
 
         /**
-         * Removes every element that is not in <code>elements</code>, and returns how many it removed. A
-         * command goes through up to 200 elements of one partition and is atomic. An element that is added
-         * meanwhile may stay. If the call fails, some elements may have been removed.
+         * Removes every element that is not in <code>elements</code>, and returns how many it removed. The
+         * work is done in atomic batches, each of which checks up to 200 elements of one partition. An
+         * element that is added meanwhile may stay. If the call fails, some elements may have been removed.
          *
          * @param options <code>timeout</code>
          */
@@ -868,11 +869,11 @@ public final class DistributedSortedSet<K> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

@@ -8,17 +8,17 @@ import java.util.concurrent.CompletableFuture;
 /**
  * Nodes by path, such as <code>/config/db</code>, each with a value and any number of children.
  *
- * <p>A path has up to 100 names and 1 KiB in UTF-8, with a slash before each name. Names are any text
- * without slashes and zero bytes, but not <code>.</code> and <code>..</code>. The top,
- * <code>/</code>, always exists and has no value. Values are those of a map.
+ * <p>A path has up to 100 names and 1 KiB in UTF-8, with a slash before each name. A name is any text
+ * without slashes or zero bytes, except <code>.</code> and <code>..</code>. The root, <code>/</code>,
+ * always exists and has no value. A tree accepts the same values as a map.
  *
- * <p>A node made with <code>session=true</code> lives as long as this client's session, like such an
- * entry of a map, and has no children. With <code>sequential=true</code> the cluster adds a new
- * number to the name. Programs written for ZooKeeper build locks and elections from these two
- * options; Quorate has dedicated types for both.
+ * <p>A node made with <code>session=true</code> lives as long as this client's session, and cannot
+ * have children. With <code>sequential=true</code> the cluster adds a new number to the name.
+ * Programs written for ZooKeeper build locks and elections from these two options; Quorate has
+ * dedicated types for both.
  *
- * <p>The whole tree is in one Raft group, so calls take effect one after the other. They cost the
- * same at any depth.
+ * <p>The whole tree is in one Raft group, so calls take effect one after the other. The cost of a
+ * call does not depend on the node's depth.
  *
  * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
  * the session lives, a write takes effect exactly once, however often the client has to send it.
@@ -36,11 +36,12 @@ public final class DistributedTree<V> {
     /**
      * Creates a node and returns its path, or nothing if it exists.
      *
-     * <p>- <code>recursive</code> also creates the nodes above it that are missing, with the value null.
-     * Otherwise NoParentException is raised if the node above does not exist.
+     * <p>- <code>recursive</code> also creates missing ancestors, with the value null. Otherwise
+     * NoParentException is raised if the parent does not exist.
      *
-     * <p>- <code>session</code>: the node ends with this client's session. The call fails with
-     * SessionLostException if the lease is lost meanwhile. If it is cancelled, the node is removed again.
+     * <p>- <code>session</code>: the node is removed when this client's session ends. The call fails with
+     * SessionLostException if the lease is lost meanwhile. If the call is cancelled, the node is removed
+     * again.
      *
      * <p>- <code>sequential</code> adds a number of 16 digits to the path, so that the node is always
      * new. Numbers only grow in a tree, and are never used again; some may be skipped.
@@ -53,11 +54,12 @@ public final class DistributedTree<V> {
     }
 
     /**
-     * Sets the value of a node, or creates the node with it, and returns the value's revision.
-     * <code>recursive</code> is as for <code>create</code>. A node that exists keeps its session.
+     * Sets the value of a node, and returns the value's revision. Creates the node if it does not exist.
+     * <code>recursive</code> is as for <code>create</code>. An existing node that is bound to a session
+     * stays bound to it.
      *
-     * <p>The change is atomic. A new node takes a second request: the first one finds that there is
-     * nothing to set. If other clients remove and create the node in between, the call starts over.
+     * <p>The change is atomic. Creating a node takes two requests: the call first tries to set the node,
+     * and then creates it. If another client creates the node in between, the call starts over.
      *
      * @param options <code>recursive</code> (Boolean), <code>timeout</code>
      */
@@ -94,8 +96,9 @@ public final class DistributedTree<V> {
     }
 
     /**
-     * Sets the value of an existing node and returns its new revision. With <code>revision</code>, only
-     * if the value still has it. Returns nothing if nothing was changed. The node's session stays.
+     * Sets the value of an existing node and returns its new revision. If <code>revision</code> is given,
+     * the value is set only if it still has that revision. Returns nothing if nothing was changed. A node
+     * that is bound to a session stays bound to it.
      *
      * @param options <code>revision</code> (Long), <code>timeout</code>
      */
@@ -104,12 +107,13 @@ public final class DistributedTree<V> {
     }
 
     /**
-     * Removes a node, with <code>revision</code> only if its value still has it. Returns whether it did.
+     * Removes a node, and returns whether it did. If <code>revision</code> is given, the node is removed
+     * only if its value still has that revision.
      *
-     * <p><code>recursive</code> also removes all nodes below. Otherwise HasChildrenException is raised if
-     * there are any. Up to 150 nodes disappear atomically; a larger subtree is removed in batches,
-     * children first, so that no node is ever without its parent. If the call fails or is cancelled then,
-     * some may have been removed.
+     * <p><code>recursive</code> also removes all descendants. Without it, HasChildrenException is raised
+     * if the node has children. Up to 150 nodes disappear atomically; a larger subtree is removed in
+     * batches, children first, so that no node is ever without its parent. If the removal of a large
+     * subtree fails or is cancelled, some nodes may have been removed.
      *
      * @param options <code>recursive</code> (Boolean), <code>revision</code> (Long), <code>timeout</code>
      */
@@ -118,8 +122,8 @@ public final class DistributedTree<V> {
     }
 
     /**
-     * Iterates over the names of the nodes right below <code>path</code>, in order. Each page of up to
-     * 1,000 is read atomically. There are none if the node does not exist.
+     * Iterates over the names of the direct children of <code>path</code>, in order. Each page of up to
+     * 1,000 names is read atomically. Yields nothing if the node does not exist.
      *
      * @param options <code>path</code> (String), <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -162,8 +166,8 @@ public final class DistributedTree<V> {
     }
 
     /**
-     * Watches a node and all nodes below it. The path is the event's key. Each node that a call removes
-     * has an event of its own, unless the tree is cleared.
+     * Watches a node and all nodes below it. An event's key is the path of the changed node. Each removed
+     * node has an event of its own, except when the whole tree is cleared.
      *
      * <p><code>initial</code> first lists the existing nodes as <code>listed</code> events. The other
      * options are those of a map's <code>watch</code>.
@@ -193,11 +197,11 @@ public final class DistributedTree<V> {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until the holders have released
-     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-     * another type.
+     * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+     * grant until those holders have released theirs. The deletion of a map or a group waits for those
+     * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+     * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+     * background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -231,11 +235,12 @@ public final class DistributedTree<V> {
         /**
          * Creates a node and returns its path, or nothing if it exists.
          *
-         * <p>- <code>recursive</code> also creates the nodes above it that are missing, with the value null.
-         * Otherwise NoParentException is raised if the node above does not exist.
+         * <p>- <code>recursive</code> also creates missing ancestors, with the value null. Otherwise
+         * NoParentException is raised if the parent does not exist.
          *
-         * <p>- <code>session</code>: the node ends with this client's session. The call fails with
-         * SessionLostException if the lease is lost meanwhile. If it is cancelled, the node is removed again.
+         * <p>- <code>session</code>: the node is removed when this client's session ends. The call fails with
+         * SessionLostException if the lease is lost meanwhile. If the call is cancelled, the node is removed
+         * again.
          *
          * <p>- <code>sequential</code> adds a number of 16 digits to the path, so that the node is always
          * new. Numbers only grow in a tree, and are never used again; some may be skipped.
@@ -248,11 +253,12 @@ public final class DistributedTree<V> {
         }
 
         /**
-         * Sets the value of a node, or creates the node with it, and returns the value's revision.
-         * <code>recursive</code> is as for <code>create</code>. A node that exists keeps its session.
+         * Sets the value of a node, and returns the value's revision. Creates the node if it does not exist.
+         * <code>recursive</code> is as for <code>create</code>. An existing node that is bound to a session
+         * stays bound to it.
          *
-         * <p>The change is atomic. A new node takes a second request: the first one finds that there is
-         * nothing to set. If other clients remove and create the node in between, the call starts over.
+         * <p>The change is atomic. Creating a node takes two requests: the call first tries to set the node,
+         * and then creates it. If another client creates the node in between, the call starts over.
          *
          * @param options <code>recursive</code> (Boolean), <code>timeout</code>
          */
@@ -289,8 +295,9 @@ public final class DistributedTree<V> {
         }
 
         /**
-         * Sets the value of an existing node and returns its new revision. With <code>revision</code>, only
-         * if the value still has it. Returns nothing if nothing was changed. The node's session stays.
+         * Sets the value of an existing node and returns its new revision. If <code>revision</code> is given,
+         * the value is set only if it still has that revision. Returns nothing if nothing was changed. A node
+         * that is bound to a session stays bound to it.
          *
          * @param options <code>revision</code> (Long), <code>timeout</code>
          */
@@ -299,12 +306,13 @@ public final class DistributedTree<V> {
         }
 
         /**
-         * Removes a node, with <code>revision</code> only if its value still has it. Returns whether it did.
+         * Removes a node, and returns whether it did. If <code>revision</code> is given, the node is removed
+         * only if its value still has that revision.
          *
-         * <p><code>recursive</code> also removes all nodes below. Otherwise HasChildrenException is raised if
-         * there are any. Up to 150 nodes disappear atomically; a larger subtree is removed in batches,
-         * children first, so that no node is ever without its parent. If the call fails or is cancelled then,
-         * some may have been removed.
+         * <p><code>recursive</code> also removes all descendants. Without it, HasChildrenException is raised
+         * if the node has children. Up to 150 nodes disappear atomically; a larger subtree is removed in
+         * batches, children first, so that no node is ever without its parent. If the removal of a large
+         * subtree fails or is cancelled, some nodes may have been removed.
          *
          * @param options <code>recursive</code> (Boolean), <code>revision</code> (Long), <code>timeout</code>
          */
@@ -342,11 +350,11 @@ public final class DistributedTree<V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -381,11 +389,12 @@ public final class DistributedTree<V> {
         /**
          * Creates a node and returns its path, or nothing if it exists.
          *
-         * <p>- <code>recursive</code> also creates the nodes above it that are missing, with the value null.
-         * Otherwise NoParentException is raised if the node above does not exist.
+         * <p>- <code>recursive</code> also creates missing ancestors, with the value null. Otherwise
+         * NoParentException is raised if the parent does not exist.
          *
-         * <p>- <code>session</code>: the node ends with this client's session. The call fails with
-         * SessionLostException if the lease is lost meanwhile. If it is cancelled, the node is removed again.
+         * <p>- <code>session</code>: the node is removed when this client's session ends. The call fails with
+         * SessionLostException if the lease is lost meanwhile. If the call is cancelled, the node is removed
+         * again.
          *
          * <p>- <code>sequential</code> adds a number of 16 digits to the path, so that the node is always
          * new. Numbers only grow in a tree, and are never used again; some may be skipped.
@@ -405,11 +414,12 @@ public final class DistributedTree<V> {
         }
 
         /**
-         * Sets the value of a node, or creates the node with it, and returns the value's revision.
-         * <code>recursive</code> is as for <code>create</code>. A node that exists keeps its session.
+         * Sets the value of a node, and returns the value's revision. Creates the node if it does not exist.
+         * <code>recursive</code> is as for <code>create</code>. An existing node that is bound to a session
+         * stays bound to it.
          *
-         * <p>The change is atomic. A new node takes a second request: the first one finds that there is
-         * nothing to set. If other clients remove and create the node in between, the call starts over.
+         * <p>The change is atomic. Creating a node takes two requests: the call first tries to set the node,
+         * and then creates it. If another client creates the node in between, the call starts over.
          *
          * @param options <code>recursive</code> (Boolean), <code>timeout</code>
          */
@@ -462,8 +472,9 @@ public final class DistributedTree<V> {
         }
 
         /**
-         * Sets the value of an existing node and returns its new revision. With <code>revision</code>, only
-         * if the value still has it. Returns nothing if nothing was changed. The node's session stays.
+         * Sets the value of an existing node and returns its new revision. If <code>revision</code> is given,
+         * the value is set only if it still has that revision. Returns nothing if nothing was changed. A node
+         * that is bound to a session stays bound to it.
          *
          * @param options <code>revision</code> (Long), <code>timeout</code>
          */
@@ -477,12 +488,13 @@ public final class DistributedTree<V> {
         }
 
         /**
-         * Removes a node, with <code>revision</code> only if its value still has it. Returns whether it did.
+         * Removes a node, and returns whether it did. If <code>revision</code> is given, the node is removed
+         * only if its value still has that revision.
          *
-         * <p><code>recursive</code> also removes all nodes below. Otherwise HasChildrenException is raised if
-         * there are any. Up to 150 nodes disappear atomically; a larger subtree is removed in batches,
-         * children first, so that no node is ever without its parent. If the call fails or is cancelled then,
-         * some may have been removed.
+         * <p><code>recursive</code> also removes all descendants. Without it, HasChildrenException is raised
+         * if the node has children. Up to 150 nodes disappear atomically; a larger subtree is removed in
+         * batches, children first, so that no node is ever without its parent. If the removal of a large
+         * subtree fails or is cancelled, some nodes may have been removed.
          *
          * @param options <code>recursive</code> (Boolean), <code>revision</code> (Long), <code>timeout</code>
          */
@@ -529,11 +541,11 @@ public final class DistributedTree<V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

@@ -17,11 +17,13 @@ import java.util.function.UnaryOperator;
  *
  * <p>Other clients may store bytes that are not a valid value. <code>get</code> and
  * <code>getAndSet</code> then raise <code>UnreadableException</code>. <code>entry</code> and watches
- * return it in place of the value. It can be set again and unset like any other.
+ * return an <code>UnreadableException</code> in place of the value. An unreadable value can be set
+ * again or unset like any other value.
  *
- * <p><code>ttl</code> is a time to live in seconds, above 0. It counts by the cluster's replicated
- * time: a value never expires early, but may be seen a little longer. That time stands still while
- * the cluster is down. Setting it again without <code>ttl</code> makes it permanent.
+ * <p><code>ttl</code> is a time to live in seconds, above 0. It is measured on the cluster's
+ * replicated clock. A value never expires early, but may stay visible a little longer. That clock
+ * stands still while the cluster is down. Setting the value again without <code>ttl</code> makes it
+ * permanent.
  *
  * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
  * the session lives, a write takes effect exactly once, however often the client has to send it.
@@ -58,9 +60,9 @@ public final class DistributedValue<V> {
     /**
      * Returns whether the value has <code>revision</code>, where 0 means that it is unset.
      *
-     * <p>As a step of a transaction, it fails the transaction if the revision differs. That makes the
-     * other steps conditional on a value that was only read. It changes nothing, causes no event, and
-     * needs only the right to read. Needs feature level 15.
+     * <p>As a step of a transaction, it fails the transaction if the revision differs. So the other steps
+     * can depend on a value that the transaction does not write. The check changes nothing, causes no
+     * event, and needs only the right to read. Needs feature level 15.
      *
      * @param options <code>timeout</code>
      */
@@ -98,12 +100,13 @@ public final class DistributedValue<V> {
     }
 
     /**
-     * Sets the value to <code>updated</code> if it is <code>old</code>, where null also means unset.
-     * Returns whether it did. Both values together may have 1 MiB encoded. To compare by revision, see
-     * <code>replace</code>.
+     * Sets the value to <code>updated</code> if the current value is <code>old</code>. Returns whether it
+     * did. If <code>old</code> is nothing, an unset value matches too. The two encoded values together
+     * may have at most 1 MiB. To compare by revision, see <code>replace</code>.
      *
-     * <p>It finds an equal value in any stored form, such as a dict in another order. If the stored bytes
-     * differ from the encoding of <code>old</code>, the call can take two more round trips.
+     * <p>An equal value matches even if it is stored in another form, such as a dict with its keys in
+     * another order. If the stored bytes differ from the encoding of <code>old</code>, the call can take
+     * two more round trips.
      *
      * @param options <code>ttl</code> (Duration), <code>timeout</code>
      */
@@ -112,8 +115,8 @@ public final class DistributedValue<V> {
     }
 
     /**
-     * Unsets the value; with <code>revision</code>, only if the value still has it. Returns whether it
-     * did.
+     * Unsets the value, and returns whether it did. If <code>revision</code> is given, the value is unset
+     * only if it still has that revision.
      *
      * @param options <code>revision</code> (Long), <code>timeout</code>
      */
@@ -149,11 +152,11 @@ public final class DistributedValue<V> {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until the holders have released
-     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-     * another type.
+     * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+     * grant until those holders have released theirs. The deletion of a map or a group waits for those
+     * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+     * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+     * background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -222,9 +225,9 @@ public final class DistributedValue<V> {
         /**
          * Returns whether the value has <code>revision</code>, where 0 means that it is unset.
          *
-         * <p>As a step of a transaction, it fails the transaction if the revision differs. That makes the
-         * other steps conditional on a value that was only read. It changes nothing, causes no event, and
-         * needs only the right to read. Needs feature level 15.
+         * <p>As a step of a transaction, it fails the transaction if the revision differs. So the other steps
+         * can depend on a value that the transaction does not write. The check changes nothing, causes no
+         * event, and needs only the right to read. Needs feature level 15.
          *
          * @param options <code>timeout</code>
          */
@@ -262,12 +265,13 @@ public final class DistributedValue<V> {
         }
 
         /**
-         * Sets the value to <code>updated</code> if it is <code>old</code>, where null also means unset.
-         * Returns whether it did. Both values together may have 1 MiB encoded. To compare by revision, see
-         * <code>replace</code>.
+         * Sets the value to <code>updated</code> if the current value is <code>old</code>. Returns whether it
+         * did. If <code>old</code> is nothing, an unset value matches too. The two encoded values together
+         * may have at most 1 MiB. To compare by revision, see <code>replace</code>.
          *
-         * <p>It finds an equal value in any stored form, such as a dict in another order. If the stored bytes
-         * differ from the encoding of <code>old</code>, the call can take two more round trips.
+         * <p>An equal value matches even if it is stored in another form, such as a dict with its keys in
+         * another order. If the stored bytes differ from the encoding of <code>old</code>, the call can take
+         * two more round trips.
          *
          * @param options <code>ttl</code> (Duration), <code>timeout</code>
          */
@@ -276,8 +280,8 @@ public final class DistributedValue<V> {
         }
 
         /**
-         * Unsets the value; with <code>revision</code>, only if the value still has it. Returns whether it
-         * did.
+         * Unsets the value, and returns whether it did. If <code>revision</code> is given, the value is unset
+         * only if it still has that revision.
          *
          * @param options <code>revision</code> (Long), <code>timeout</code>
          */
@@ -297,11 +301,11 @@ public final class DistributedValue<V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -361,9 +365,9 @@ public final class DistributedValue<V> {
         /**
          * Returns whether the value has <code>revision</code>, where 0 means that it is unset.
          *
-         * <p>As a step of a transaction, it fails the transaction if the revision differs. That makes the
-         * other steps conditional on a value that was only read. It changes nothing, causes no event, and
-         * needs only the right to read. Needs feature level 15.
+         * <p>As a step of a transaction, it fails the transaction if the revision differs. So the other steps
+         * can depend on a value that the transaction does not write. The check changes nothing, causes no
+         * event, and needs only the right to read. Needs feature level 15.
          *
          * @param options <code>timeout</code>
          */
@@ -417,12 +421,13 @@ public final class DistributedValue<V> {
         }
 
         /**
-         * Sets the value to <code>updated</code> if it is <code>old</code>, where null also means unset.
-         * Returns whether it did. Both values together may have 1 MiB encoded. To compare by revision, see
-         * <code>replace</code>.
+         * Sets the value to <code>updated</code> if the current value is <code>old</code>. Returns whether it
+         * did. If <code>old</code> is nothing, an unset value matches too. The two encoded values together
+         * may have at most 1 MiB. To compare by revision, see <code>replace</code>.
          *
-         * <p>It finds an equal value in any stored form, such as a dict in another order. If the stored bytes
-         * differ from the encoding of <code>old</code>, the call can take two more round trips.
+         * <p>An equal value matches even if it is stored in another form, such as a dict with its keys in
+         * another order. If the stored bytes differ from the encoding of <code>old</code>, the call can take
+         * two more round trips.
          *
          * @param options <code>ttl</code> (Duration), <code>timeout</code>
          */
@@ -438,8 +443,8 @@ public final class DistributedValue<V> {
         }
 
         /**
-         * Unsets the value; with <code>revision</code>, only if the value still has it. Returns whether it
-         * did.
+         * Unsets the value, and returns whether it did. If <code>revision</code> is given, the value is unset
+         * only if it still has that revision.
          *
          * @param options <code>revision</code> (Long), <code>timeout</code>
          */
@@ -463,11 +468,11 @@ public final class DistributedValue<V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

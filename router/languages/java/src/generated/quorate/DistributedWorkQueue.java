@@ -10,32 +10,35 @@ import java.util.concurrent.CompletionStage;
 import java.util.function.Consumer;
 
 /**
- * Tasks for workers. Each task is given to one worker at a time, until one completes it.
+ * A work queue, which distributes tasks to workers. Each task is assigned to one worker at a time,
+ * until a worker completes it.
  *
- * <p>A worker has a task under its client's lease, which the client renews as long as it lives. If
- * the worker dies, freezes or is partitioned from the cluster, the lease ends and the next worker
- * gets the task. The previous worker cannot complete it any more. So a task runs **at least once**:
- * it may run twice if a worker is lost before the cluster knows that the task is done.
+ * <p>A worker holds a task under its client's lease. The client renews the lease for as long as it
+ * runs. If the worker dies, freezes or is partitioned from the cluster, the lease ends and the next
+ * worker gets the task. The previous worker cannot complete it any more. So a task runs **at least
+ * once**: it may run twice if a worker is lost before the cluster knows that the task is done.
  * <code>task.token</code> is a fencing token: send it along with changes outside the cluster, and
  * reject lower tokens for the same task there.
  *
  * <p>Workers get tasks with a higher <code>priority</code> first, and those of equal priority in the
  * order in which they were submitted. A task that is returned takes its old place. From feature level
- * 14 on, a task that keeps failing goes behind the ready tasks of its priority: after its third
- * attempt, when its pause or its timeout ends, and after its tenth lost worker.
+ * 14 on, a task that keeps failing moves behind the ready tasks of the same priority. From its third
+ * attempt on, that happens whenever its retry delay or its timeout ends. It also happens after the
+ * task has lost ten workers.
  *
- * <p><code>attempts</code> (from 1) limits how often a task may fail, if it is given when the queue
- * is created. After that the task is a dead letter: <code>deadLetters</code> lists them, and
- * <code>retry</code> queues one again. Without it, a task is tried until a worker completes it. A
- * handle without <code>attempts</code> uses the queue as it is. Pass <code>attempts</code> in every
- * program, because the first write creates the queue, even if that write is a worker's
- * <code>take</code>. <code>configure</code> changes the limit.
+ * <p><code>attempts</code> (at least 1) limits how often a task may fail, if it is given when the
+ * queue is created. After that many failures, the task becomes a dead letter:
+ * <code>deadLetters</code> lists them, and <code>retry</code> queues one again. Without
+ * <code>attempts</code>, a task is tried until a worker completes it. A handle without
+ * <code>attempts</code> uses the queue as it is. Pass <code>attempts</code> in every program, because
+ * the first write creates the queue, even if that write is a worker's <code>take</code>.
+ * <code>configure</code> changes the limit.
  *
  * <p>An attempt does not count as failed if its worker is stopped, killed or partitioned. But a task
  * may crash its workers: if <code>attempts</code> is given, a task that has lost 10 workers is a dead
  * letter, too, and its <code>reason</code> says so.
  *
- * <p>Tasks are values like a map's. Every call waits for the cluster and fails with
+ * <p>A task can be any value that a map accepts. Every call waits for the cluster and fails with
  * <code>QuorateError</code> if that fails. <code>read</code> sets the consistency level of a read;
  * the default is the handle's.
  */
@@ -49,17 +52,17 @@ public final class DistributedWorkQueue<V> {
     }
 
     /**
-     * Adds a task and returns its id. Workers get it after <code>delay</code> seconds. The time for which
-     * the cluster is down does not count.
+     * Adds a task and returns its id. The task becomes available to workers after <code>delay</code>
+     * seconds. Time during which the cluster is down does not count toward the delay.
      *
-     * <p>With <code>ttl</code>, the task waits for a worker until that many seconds from now, and is then
-     * removed; watches report <code>expired</code>. It never ends early, but a worker may get it a little
-     * later. A worker that has the task keeps it, and a dead letter stays. A task that returns after that
-     * time is removed.
+     * <p>With <code>ttl</code>, the task is removed if it is still waiting for a worker that many seconds
+     * from now; watches report <code>expired</code>. The task never expires early, but a worker may still
+     * get it slightly after its expiry time. An assigned task and a dead letter do not expire. If an
+     * assigned task returns to the queue after its expiry time, it is removed.
      *
      * <p>While a task with the same <code>key</code> is ready, delayed or assigned, the call changes
      * nothing, and returns that task's id. The key is free again once the task is completed, removed,
-     * expired or dead. It needs feature level 16.
+     * expired or dead. <code>key</code> needs feature level 16.
      *
      * @param options <code>priority</code> (Long), <code>delay</code> (Duration), <code>ttl</code>
      * (Duration), <code>key</code> (String), <code>timeout</code>
@@ -69,8 +72,8 @@ public final class DistributedWorkQueue<V> {
     }
 
     /**
-     * Adds a task for each value and returns their ids. A command adds up to 200 tasks and 1 MiB, all of
-     * them or none.
+     * Adds a task for each value and returns their ids. The tasks are sent in commands of up to 200 tasks
+     * and 1 MiB. Each command is atomic.
      *
      * @param options <code>priority</code> (Long), <code>delay</code> (Duration), <code>ttl</code>
      * (Duration), <code>timeout</code>
@@ -83,10 +86,12 @@ public final class DistributedWorkQueue<V> {
      * Waits for a task and returns it. Waiting workers are served in the order of their calls.
      *
      * <p>After <code>limit</code> seconds another worker gets the task, even if this one is alive, unless
-     * it is finished or <code>extend</code> was called. Use it for work that may hang.
+     * the task is finished or <code>extend</code> was called. Use <code>limit</code> for work that may
+     * hang. If neither <code>retryIn</code> nor <code>retryMax</code> is given in Python, the pause is
+     * one second. After the tenth attempt, that default pause doubles each time, up to a minute.
      *
-     * <p>Throws SessionLostException if the lease is lost while waiting, OverloadedException if too many
-     * workers wait. A cancelled call leaves the queue as it was, which may take up to a second.
+     * <p>Throws SessionLostException if the lease is lost while waiting, and OverloadedException if too
+     * many workers wait. A cancelled call leaves the queue as it was. Cancelling may take up to a second.
      *
      * @param options <code>limit</code> (Duration), <code>timeout</code>
      */
@@ -105,8 +110,8 @@ public final class DistributedWorkQueue<V> {
     }
 
     /**
-     * Waits for a task like <code>take</code>, and returns it with further ones that are ready, in their
-     * order. One round trip returns up to <code>n</code> tasks, at most 100 and about 256 KiB.
+     * Waits for a task like <code>take</code>, and then also takes further tasks that are ready. Returns
+     * up to <code>n</code> tasks in queue order. One call returns at most 100 tasks and about 256 KiB.
      *
      * @param options <code>limit</code> (Duration), <code>timeout</code>
      */
@@ -131,7 +136,8 @@ public final class DistributedWorkQueue<V> {
      * Changes how often a task may fail, for all clients. 0 means no limit. The limit applies to each
      * task from its next failure on. Dead letters stay until you <code>retry</code> them.
      *
-     * <p>Handles that were opened with this value or an earlier one keep working. Needs feature level 13.
+     * <p>Handles that were opened with the new value, or with a previous value, keep working. Needs
+     * feature level 13.
      *
      * @param options <code>timeout</code>
      */
@@ -140,17 +146,18 @@ public final class DistributedWorkQueue<V> {
     }
 
     /**
-     * Limits what all workers together get from now on, and replaces the previous limits. nothing means
-     * no limit.
+     * Limits how many tasks all workers together get from now on. Replaces the previous limits. nothing
+     * means no limit.
      *
      * <p>- <code>rate</code> tasks start in <code>per</code> seconds, at even intervals. Each attempt
      * counts. After a pause, <code>burst</code> tasks may start together: by default one, plus as many as
      * the rate allows in 50 ms.
      *
-     * <p>- Workers have at most <code>running</code> tasks at once. 0 pauses the queue. Workers keep what
-     * they have.
+     * <p>- Workers have at most <code>running</code> tasks at once. 0 pauses the queue. Workers keep the
+     * tasks that they already have.
      *
-     * <p>Setting the same rate again does not let more tasks start, so each worker may call this.
+     * <p>Setting the same rate again does not reset the rate limiter, so every worker may call this
+     * method at startup.
      *
      * @param options <code>rate</code> (Long), <code>per</code> (Duration), <code>burst</code> (Long),
      * <code>running</code> (Long), <code>timeout</code>
@@ -169,8 +176,8 @@ public final class DistributedWorkQueue<V> {
     }
 
     /**
-     * Offers a dead letter or a delayed task to workers at once, with all its attempts and without a time
-     * to live. Returns false if the task is neither.
+     * Makes a dead letter or a delayed task ready at once. The task's attempt count is reset, and its
+     * time to live is removed. Returns false if the task is neither dead nor delayed.
      *
      * @param options <code>timeout</code>
      */
@@ -220,8 +227,8 @@ public final class DistributedWorkQueue<V> {
      * Removes all tasks at once, also those that workers have, and the dead letters. Returns nothing.
      *
      * <p>With <code>waitingOnly</code> it removes only ready and delayed tasks, and returns their number.
-     * That takes one round trip per 100 tasks. Workers may get some meanwhile, and tasks that are
-     * submitted meanwhile stay.
+     * That takes one round trip per 100 tasks. Workers may take some of those tasks meanwhile, and tasks
+     * that are submitted meanwhile stay.
      *
      * @param options <code>waitingOnly</code> (Boolean), <code>timeout</code>
      */
@@ -253,11 +260,12 @@ public final class DistributedWorkQueue<V> {
     }
 
     /**
-     * Watches the changes from now on. A task that is submitted is <code>put</code>. It is
-     * <code>removed</code> when it is completed or removed, <code>returned</code> when it waits again
-     * after an attempt or a <code>retry</code>, <code>died</code> when it becomes a dead letter, and
-     * <code>expired</code> when its time to live ends; <code>cleared</code> means that all tasks were
-     * removed. An event's key is the task's id. The options are those of <code>watch</code>.
+     * Watches the changes from now on. A <code>put</code> event means that a task was submitted, and
+     * <code>removed</code> that it was completed or removed. <code>returned</code> means that a task is
+     * waiting again, after an attempt or a <code>retry</code>. <code>died</code> means that it became a
+     * dead letter, and <code>expired</code> that its time to live ended. <code>cleared</code> means that
+     * all tasks were removed. An event's key is the task's id. The options are those of
+     * <code>watch</code>.
      *
      * @param options <code>position</code> (String), <code>initial</code> (Boolean),
      * <code>previous</code> (Boolean), <code>progress</code> (Boolean), <code>timeout</code>
@@ -283,11 +291,11 @@ public final class DistributedWorkQueue<V> {
     /**
      * Deletes the primitive and its contents. Returns whether this call did it.
      *
-     * <p>Its holders lose their grants, and other clients get none until the holders have released
-     * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-     * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-     * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-     * another type.
+     * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+     * grant until those holders have released theirs. The deletion of a map or a group waits for those
+     * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+     * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+     * background. Throws TypeMismatchException if the name has another type.
      *
      * @param options <code>timeout</code>
      */
@@ -342,17 +350,17 @@ public final class DistributedWorkQueue<V> {
         private Async() {}
 
         /**
-         * Adds a task and returns its id. Workers get it after <code>delay</code> seconds. The time for which
-         * the cluster is down does not count.
+         * Adds a task and returns its id. The task becomes available to workers after <code>delay</code>
+         * seconds. Time during which the cluster is down does not count toward the delay.
          *
-         * <p>With <code>ttl</code>, the task waits for a worker until that many seconds from now, and is then
-         * removed; watches report <code>expired</code>. It never ends early, but a worker may get it a little
-         * later. A worker that has the task keeps it, and a dead letter stays. A task that returns after that
-         * time is removed.
+         * <p>With <code>ttl</code>, the task is removed if it is still waiting for a worker that many seconds
+         * from now; watches report <code>expired</code>. The task never expires early, but a worker may still
+         * get it slightly after its expiry time. An assigned task and a dead letter do not expire. If an
+         * assigned task returns to the queue after its expiry time, it is removed.
          *
          * <p>While a task with the same <code>key</code> is ready, delayed or assigned, the call changes
          * nothing, and returns that task's id. The key is free again once the task is completed, removed,
-         * expired or dead. It needs feature level 16.
+         * expired or dead. <code>key</code> needs feature level 16.
          *
          * @param options <code>priority</code> (Long), <code>delay</code> (Duration), <code>ttl</code>
          * (Duration), <code>key</code> (String), <code>timeout</code>
@@ -362,8 +370,8 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Adds a task for each value and returns their ids. A command adds up to 200 tasks and 1 MiB, all of
-         * them or none.
+         * Adds a task for each value and returns their ids. The tasks are sent in commands of up to 200 tasks
+         * and 1 MiB. Each command is atomic.
          *
          * @param options <code>priority</code> (Long), <code>delay</code> (Duration), <code>ttl</code>
          * (Duration), <code>timeout</code>
@@ -376,10 +384,12 @@ public final class DistributedWorkQueue<V> {
          * Waits for a task and returns it. Waiting workers are served in the order of their calls.
          *
          * <p>After <code>limit</code> seconds another worker gets the task, even if this one is alive, unless
-         * it is finished or <code>extend</code> was called. Use it for work that may hang.
+         * the task is finished or <code>extend</code> was called. Use <code>limit</code> for work that may
+         * hang. If neither <code>retryIn</code> nor <code>retryMax</code> is given in Python, the pause is
+         * one second. After the tenth attempt, that default pause doubles each time, up to a minute.
          *
-         * <p>Throws SessionLostException if the lease is lost while waiting, OverloadedException if too many
-         * workers wait. A cancelled call leaves the queue as it was, which may take up to a second.
+         * <p>Throws SessionLostException if the lease is lost while waiting, and OverloadedException if too
+         * many workers wait. A cancelled call leaves the queue as it was. Cancelling may take up to a second.
          *
          * @param options <code>limit</code> (Duration), <code>timeout</code>
          */
@@ -398,8 +408,8 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Waits for a task like <code>take</code>, and returns it with further ones that are ready, in their
-         * order. One round trip returns up to <code>n</code> tasks, at most 100 and about 256 KiB.
+         * Waits for a task like <code>take</code>, and then also takes further tasks that are ready. Returns
+         * up to <code>n</code> tasks in queue order. One call returns at most 100 tasks and about 256 KiB.
          *
          * @param options <code>limit</code> (Duration), <code>timeout</code>
          */
@@ -424,7 +434,8 @@ public final class DistributedWorkQueue<V> {
          * Changes how often a task may fail, for all clients. 0 means no limit. The limit applies to each
          * task from its next failure on. Dead letters stay until you <code>retry</code> them.
          *
-         * <p>Handles that were opened with this value or an earlier one keep working. Needs feature level 13.
+         * <p>Handles that were opened with the new value, or with a previous value, keep working. Needs
+         * feature level 13.
          *
          * @param options <code>timeout</code>
          */
@@ -433,17 +444,18 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Limits what all workers together get from now on, and replaces the previous limits. nothing means
-         * no limit.
+         * Limits how many tasks all workers together get from now on. Replaces the previous limits. nothing
+         * means no limit.
          *
          * <p>- <code>rate</code> tasks start in <code>per</code> seconds, at even intervals. Each attempt
          * counts. After a pause, <code>burst</code> tasks may start together: by default one, plus as many as
          * the rate allows in 50 ms.
          *
-         * <p>- Workers have at most <code>running</code> tasks at once. 0 pauses the queue. Workers keep what
-         * they have.
+         * <p>- Workers have at most <code>running</code> tasks at once. 0 pauses the queue. Workers keep the
+         * tasks that they already have.
          *
-         * <p>Setting the same rate again does not let more tasks start, so each worker may call this.
+         * <p>Setting the same rate again does not reset the rate limiter, so every worker may call this
+         * method at startup.
          *
          * @param options <code>rate</code> (Long), <code>per</code> (Duration), <code>burst</code> (Long),
          * <code>running</code> (Long), <code>timeout</code>
@@ -462,8 +474,8 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Offers a dead letter or a delayed task to workers at once, with all its attempts and without a time
-         * to live. Returns false if the task is neither.
+         * Makes a dead letter or a delayed task ready at once. The task's attempt count is reset, and its
+         * time to live is removed. Returns false if the task is neither dead nor delayed.
          *
          * @param options <code>timeout</code>
          */
@@ -513,8 +525,8 @@ public final class DistributedWorkQueue<V> {
          * Removes all tasks at once, also those that workers have, and the dead letters. Returns nothing.
          *
          * <p>With <code>waitingOnly</code> it removes only ready and delayed tasks, and returns their number.
-         * That takes one round trip per 100 tasks. Workers may get some meanwhile, and tasks that are
-         * submitted meanwhile stay.
+         * That takes one round trip per 100 tasks. Workers may take some of those tasks meanwhile, and tasks
+         * that are submitted meanwhile stay.
          *
          * @param options <code>waitingOnly</code> (Boolean), <code>timeout</code>
          */
@@ -534,11 +546,11 @@ public final class DistributedWorkQueue<V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */
@@ -571,17 +583,17 @@ public final class DistributedWorkQueue<V> {
         private Steps() {}
 
         /**
-         * Adds a task and returns its id. Workers get it after <code>delay</code> seconds. The time for which
-         * the cluster is down does not count.
+         * Adds a task and returns its id. The task becomes available to workers after <code>delay</code>
+         * seconds. Time during which the cluster is down does not count toward the delay.
          *
-         * <p>With <code>ttl</code>, the task waits for a worker until that many seconds from now, and is then
-         * removed; watches report <code>expired</code>. It never ends early, but a worker may get it a little
-         * later. A worker that has the task keeps it, and a dead letter stays. A task that returns after that
-         * time is removed.
+         * <p>With <code>ttl</code>, the task is removed if it is still waiting for a worker that many seconds
+         * from now; watches report <code>expired</code>. The task never expires early, but a worker may still
+         * get it slightly after its expiry time. An assigned task and a dead letter do not expire. If an
+         * assigned task returns to the queue after its expiry time, it is removed.
          *
          * <p>While a task with the same <code>key</code> is ready, delayed or assigned, the call changes
          * nothing, and returns that task's id. The key is free again once the task is completed, removed,
-         * expired or dead. It needs feature level 16.
+         * expired or dead. <code>key</code> needs feature level 16.
          *
          * @param options <code>priority</code> (Long), <code>delay</code> (Duration), <code>ttl</code>
          * (Duration), <code>key</code> (String), <code>timeout</code>
@@ -598,8 +610,8 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Adds a task for each value and returns their ids. A command adds up to 200 tasks and 1 MiB, all of
-         * them or none.
+         * Adds a task for each value and returns their ids. The tasks are sent in commands of up to 200 tasks
+         * and 1 MiB. Each command is atomic.
          *
          * @param options <code>priority</code> (Long), <code>delay</code> (Duration), <code>ttl</code>
          * (Duration), <code>timeout</code>
@@ -617,10 +629,12 @@ public final class DistributedWorkQueue<V> {
          * Waits for a task and returns it. Waiting workers are served in the order of their calls.
          *
          * <p>After <code>limit</code> seconds another worker gets the task, even if this one is alive, unless
-         * it is finished or <code>extend</code> was called. Use it for work that may hang.
+         * the task is finished or <code>extend</code> was called. Use <code>limit</code> for work that may
+         * hang. If neither <code>retryIn</code> nor <code>retryMax</code> is given in Python, the pause is
+         * one second. After the tenth attempt, that default pause doubles each time, up to a minute.
          *
-         * <p>Throws SessionLostException if the lease is lost while waiting, OverloadedException if too many
-         * workers wait. A cancelled call leaves the queue as it was, which may take up to a second.
+         * <p>Throws SessionLostException if the lease is lost while waiting, and OverloadedException if too
+         * many workers wait. A cancelled call leaves the queue as it was. Cancelling may take up to a second.
          *
          * @param options <code>limit</code> (Duration), <code>timeout</code>
          */
@@ -649,8 +663,8 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Waits for a task like <code>take</code>, and returns it with further ones that are ready, in their
-         * order. One round trip returns up to <code>n</code> tasks, at most 100 and about 256 KiB.
+         * Waits for a task like <code>take</code>, and then also takes further tasks that are ready. Returns
+         * up to <code>n</code> tasks in queue order. One call returns at most 100 tasks and about 256 KiB.
          *
          * @param options <code>limit</code> (Duration), <code>timeout</code>
          */
@@ -684,7 +698,8 @@ public final class DistributedWorkQueue<V> {
          * Changes how often a task may fail, for all clients. 0 means no limit. The limit applies to each
          * task from its next failure on. Dead letters stay until you <code>retry</code> them.
          *
-         * <p>Handles that were opened with this value or an earlier one keep working. Needs feature level 13.
+         * <p>Handles that were opened with the new value, or with a previous value, keep working. Needs
+         * feature level 13.
          *
          * @param options <code>timeout</code>
          */
@@ -695,17 +710,18 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Limits what all workers together get from now on, and replaces the previous limits. nothing means
-         * no limit.
+         * Limits how many tasks all workers together get from now on. Replaces the previous limits. nothing
+         * means no limit.
          *
          * <p>- <code>rate</code> tasks start in <code>per</code> seconds, at even intervals. Each attempt
          * counts. After a pause, <code>burst</code> tasks may start together: by default one, plus as many as
          * the rate allows in 50 ms.
          *
-         * <p>- Workers have at most <code>running</code> tasks at once. 0 pauses the queue. Workers keep what
-         * they have.
+         * <p>- Workers have at most <code>running</code> tasks at once. 0 pauses the queue. Workers keep the
+         * tasks that they already have.
          *
-         * <p>Setting the same rate again does not let more tasks start, so each worker may call this.
+         * <p>Setting the same rate again does not reset the rate limiter, so every worker may call this
+         * method at startup.
          *
          * @param options <code>rate</code> (Long), <code>per</code> (Duration), <code>burst</code> (Long),
          * <code>running</code> (Long), <code>timeout</code>
@@ -732,8 +748,8 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Offers a dead letter or a delayed task to workers at once, with all its attempts and without a time
-         * to live. Returns false if the task is neither.
+         * Makes a dead letter or a delayed task ready at once. The task's attempt count is reset, and its
+         * time to live is removed. Returns false if the task is neither dead nor delayed.
          *
          * @param options <code>timeout</code>
          */
@@ -799,8 +815,8 @@ public final class DistributedWorkQueue<V> {
          * Removes all tasks at once, also those that workers have, and the dead letters. Returns nothing.
          *
          * <p>With <code>waitingOnly</code> it removes only ready and delayed tasks, and returns their number.
-         * That takes one round trip per 100 tasks. Workers may get some meanwhile, and tasks that are
-         * submitted meanwhile stay.
+         * That takes one round trip per 100 tasks. Workers may take some of those tasks meanwhile, and tasks
+         * that are submitted meanwhile stay.
          *
          * @param options <code>waitingOnly</code> (Boolean), <code>timeout</code>
          */
@@ -823,11 +839,11 @@ public final class DistributedWorkQueue<V> {
         /**
          * Deletes the primitive and its contents. Returns whether this call did it.
          *
-         * <p>Its holders lose their grants, and other clients get none until the holders have released
-         * theirs. Deleting a map or a group waits for that. Watches raise <code>DeletedException</code>. The
-         * next write creates a new primitive. Partitions are deleted one after the other. If the call is
-         * cancelled, the deletion continues in the background. Throws TypeMismatchException if the name has
-         * another type.
+         * <p>Clients that hold a lock or another grant of the primitive lose it. Other clients get no new
+         * grant until those holders have released theirs. The deletion of a map or a group waits for those
+         * releases. Watches raise <code>DeletedException</code>. The next write creates a new primitive.
+         * Partitions are deleted one after the other. If the call is cancelled, the deletion continues in the
+         * background. Throws TypeMismatchException if the name has another type.
          *
          * @param options <code>timeout</code>
          */

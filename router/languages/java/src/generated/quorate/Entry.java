@@ -14,8 +14,8 @@ package quorate;
  * @param expires When the entry expires, in milliseconds of the group's log time, or nothing if it
  * never does. Null if absent.
  *
- * @param session The number of the session that the entry ends with, or nothing if it is not bound to
- * a session. Null if absent.
+ * @param session The number of the session that the entry is bound to, or nothing. A bound entry is
+ * removed when its session ends. Null if absent.
  */
 public record Entry<V>(
     V value,

@@ -6,7 +6,7 @@ import java.util.List;
 /**
  * The result of a transaction.
  *
- * @param held Whether all checks held.
+ * @param held Whether all checks of the transaction succeeded.
  *
  * @param results The result of each step that ran. For a put, it is the previous
  * <code>EtcdEntry</code> or nothing. For the other steps, it is an <code>EtcdDeleted</code>,

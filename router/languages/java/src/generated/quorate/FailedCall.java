@@ -4,7 +4,7 @@ package quorate;
 import java.util.List;
 
 /**
- * A timer or a call of <code>sessionEnded</code> that has failed, and changed nothing.
+ * A timer or a <code>sessionEnded</code> call that has failed. The failed call changed nothing.
  *
  * @param id The call's id within its state machine. Pass it to <code>retry</code> or
  * <code>drop</code>.

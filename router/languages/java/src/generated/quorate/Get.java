@@ -2,9 +2,9 @@
 package quorate;
 
 /**
- * A step that reads the entry of <code>key</code>, with a <code>KvEntry</code> or nothing as its
- * result; or the first <code>limit</code> entries of a range or a prefix, with a <code>KvPage</code>.
- * It sees what earlier steps did.
+ * A step that reads one entry, or a range of entries. With <code>key</code>, the result is a
+ * <code>KvEntry</code> or nothing. With a range or a prefix, the result is a <code>KvPage</code> with
+ * the first <code>limit</code> entries. The step sees the changes of earlier steps.
  *
  * @param key  Null if absent.
  *

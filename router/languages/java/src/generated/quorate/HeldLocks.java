@@ -6,12 +6,13 @@ import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 
 /**
- * Several locks that this client holds until it releases them together, or loses the lease of one.
+ * Several locks that this client holds together. The client holds them until it releases them all, or
+ * loses the lease of any of them.
  *
  * <p>Each lock has its own fencing token: send <code>held.tokens[name]</code> to the resource that
- * the lock <code>name</code> protects. <code>token</code> is only the highest of them. The next
- * holder of one of the locks may get a lower one, which a resource that has seen <code>token</code>
- * would reject.
+ * the lock <code>name</code> protects. <code>token</code> is only the highest of them. Do not send
+ * <code>token</code> to a resource: the next holder of that resource's lock may get a lower token,
+ * and the resource would reject it.
  */
 public final class HeldLocks extends Held {
     private final Fields fields;

@@ -4,12 +4,13 @@ package quorate;
 import java.util.List;
 
 /**
- * A part of a range, in order, as it was at one position.
+ * One page of a range's entries, in order, as they were at one position.
  *
  * @param items Keys with their values, or elements. There may be none.
  *
- * @param position Where the page was read: it shows all changes up to there, and no later one. Pass
- * it to <code>watch</code> to follow what changes from there on. Null if absent.
+ * @param position The position at which the page was read. The page includes all changes up to this
+ * position, and none after it. Pass the position to <code>watch</code> to follow later changes. Null
+ * if absent.
  */
 public record KeyPage<K>(
     List<K> items,

@@ -2,7 +2,7 @@
 package quorate;
 
 /**
- * The message <code>KeyRange</code>.
+ * A range of keys that were removed at once.
  *
  * @param start The first key of the range, or nothing if the range has no lower bound. Null if
  * absent.

@@ -15,7 +15,7 @@ package quorate;
  * @param changes How often the value was set since the entry was created, counting from 1: etcd's
  * <code>version</code>.
  *
- * @param lease The number of the lease with which the entry ends, or nothing. Null if absent.
+ * @param lease The number of the lease that the entry is attached to, or nothing. Null if absent.
  */
 public record KvEntry<V>(
     V value,

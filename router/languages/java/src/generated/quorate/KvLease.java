@@ -5,16 +5,17 @@ import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 
 /**
- * A lease of a key space. The entries that were put with it are removed when it ends: up to 150 of
- * them atomically, more in parts.
+ * A lease of a key space. When it ends, the entries that were put with it are removed. Up to 150
+ * entries are removed atomically, and more entries are removed in several steps.
  *
  * <p>A lease without a time to live lasts as long as this client's session, so the entries show that
  * the program is alive.
  *
  * <p>A lease with a time to live ends that long after the last <code>renew</code>, whatever happens
- * to this client. After an outage of the cluster, such as a leader change, that time starts again, up
- * to five minutes. <code>state</code> and <code>lost</code> then say what the last call found, and
- * <code>remaining</code> is 0: ask <code>info</code>.
+ * to this client. After an outage of the cluster, such as a leader change, the time to live starts
+ * again, but for at most five minutes. For such a lease, <code>state</code> and <code>lost</code>
+ * only reflect the last call, and <code>remaining</code> is always 0. Use <code>info</code> to get
+ * the remaining time.
  */
 public final class KvLease<K> {
     private final Codec<K> k;
@@ -55,8 +56,6 @@ public final class KvLease<K> {
     }
 
     /**
-     * Iterates over the keys of the entries that end with the lease, in order.
-     *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
     public Cursor<K> keys(Option... options) {

@@ -10,7 +10,8 @@ import java.util.Map;
  * @param items Keys with their entries, in order.
  *
  * @param more Whether the range has more entries than this page. That happens if the limit was
- * reached, or if a compaction came before the client had read the part beyond the first 256 KiB.
+ * reached. It also happens if the result exceeded 256 KiB, and a compaction kept the client from
+ * reading the rest.
  */
 public record KvPage<K, V>(
     List<Map.Entry<K, KvEntry<V>>> items,

@@ -10,7 +10,8 @@ import java.util.List;
  *
  * @param term The leader's fencing token, which grows with each leader; 0 if there is no leader.
  *
- * @param candidates The waiting candidates in their order. Only <code>leadership</code> fills it.
+ * @param candidates The waiting candidates, in the order in which they would lead. Only
+ * <code>leadership</code> fills this field.
  */
 public record Leadership<V>(
     Candidate<V> leader,

@@ -6,7 +6,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.function.Function;
 
 /**
- * The membership of this client, until it leaves or loses its lease.
+ * This client's membership in a group. It lasts until the client leaves or loses its lease.
  */
 public final class Membership<K, V> extends Held {
     private final Codec<K> k;
@@ -59,9 +59,10 @@ public final class Membership<K, V> extends Held {
     /**
      * Waits for the next message to this member or to any member, and returns it.
      *
-     * <p>Acknowledge it when it is handled. If this client dies or leaves before that, a message to any
-     * member goes to another member, and a message to this member waits for it to rejoin within its grace
-     * period. So a message may be handled twice. A cancelled call leaves the message for the next call.
+     * <p>Acknowledge the message once you have handled it. This client may die or leave before that. A
+     * message to any member then goes to another member. A message to this particular member is kept
+     * during the member's grace period, in case it rejoins. So a message may be handled twice. A
+     * cancelled call leaves the message for the next call.
      *
      * @param options <code>timeout</code>
      */
@@ -158,9 +159,10 @@ public final class Membership<K, V> extends Held {
         /**
          * Waits for the next message to this member or to any member, and returns it.
          *
-         * <p>Acknowledge it when it is handled. If this client dies or leaves before that, a message to any
-         * member goes to another member, and a message to this member waits for it to rejoin within its grace
-         * period. So a message may be handled twice. A cancelled call leaves the message for the next call.
+         * <p>Acknowledge the message once you have handled it. This client may die or leave before that. A
+         * message to any member then goes to another member. A message to this particular member is kept
+         * during the member's grace period, in case it rejoins. So a message may be handled twice. A
+         * cancelled call leaves the message for the next call.
          *
          * @param options <code>timeout</code>
          */
@@ -233,9 +235,10 @@ public final class Membership<K, V> extends Held {
         /**
          * Waits for the next message to this member or to any member, and returns it.
          *
-         * <p>Acknowledge it when it is handled. If this client dies or leaves before that, a message to any
-         * member goes to another member, and a message to this member waits for it to rejoin within its grace
-         * period. So a message may be handled twice. A cancelled call leaves the message for the next call.
+         * <p>Acknowledge the message once you have handled it. This client may die or leave before that. A
+         * message to any member then goes to another member. A message to this particular member is kept
+         * during the member's grace period, in case it rejoins. So a message may be handled twice. A
+         * cancelled call leaves the message for the next call.
          *
          * @param options <code>timeout</code>
          */

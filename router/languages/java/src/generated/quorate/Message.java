@@ -4,7 +4,8 @@ package quorate;
 /**
  * A message that a member received. Pass it to <code>acknowledge</code>.
  *
- * @param number Identifies the message. It is the same when another member gets the message later.
+ * @param number The message's id. It stays the same if the message is later delivered to another
+ * member.
  *
  * @param value The value that was sent.
  */

@@ -2,7 +2,7 @@
 package quorate;
 
 /**
- * A node of a tree cannot be created, because its parent does not exist or ends with a session.
+ * A node of a tree cannot be created, because its parent does not exist or is bound to a session.
  */
 public class NoParentException extends QuorateException {
     private static final long serialVersionUID = 1;

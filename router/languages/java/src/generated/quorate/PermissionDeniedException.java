@@ -3,9 +3,9 @@ package quorate;
 
 /**
  * The client has no valid token or certificate, or its user lacks the right to make this call.
- * Correct the credentials, or have an administrator grant the right. The call took no effect, unless
- * the error is also an <code>OutcomeUnknownException</code> and its <code>retry</code> is
- * <code>AMBIGUOUS</code>: the right ended while the call was in progress.
+ * Correct the credentials, or have an administrator grant the right. Normally the call took no
+ * effect. But if the right ended while the call was in progress, the error is also an
+ * <code>OutcomeUnknownException</code>, and its <code>retry</code> is <code>AMBIGUOUS</code>.
  */
 public class PermissionDeniedException extends QuorateException {
     private static final long serialVersionUID = 1;

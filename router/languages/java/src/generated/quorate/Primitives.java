@@ -19,12 +19,12 @@ public class Primitives {
     /**
      * Several locks, acquired all or none.
      *
-     * <p>Every client acquires them in the order of their names, whatever the order in the call, so
-     * callers never wait for each other in a circle. While a call waits for one lock, it holds those
-     * before it. Programs that hold one of them and then acquire another by itself must keep to that
-     * order, too.
+     * <p>Every client acquires the locks in the order of their names, whatever the order in the call, so
+     * callers never wait for each other in a circle. While a call waits for one lock, it holds the locks
+     * whose names sort earlier. A program that acquires several of these locks in separate calls must use
+     * the same order.
      *
-     * <p>They are the same locks as those of <code>client.lock</code>.
+     * <p>A name refers to the same lock here as in <code>client.lock</code>.
      *
      * @param options <code>namespace</code> (String), <code>delay</code> (Duration)
      */
@@ -52,14 +52,14 @@ public class Primitives {
      * return an <code>UnreadableException</code> in place of the value or key. Such an entry can be
      * removed, and its value replaced, like any other.
      *
-     * <p>A map has 16 partitions, unless <code>partitions</code> (1 to 1,024) or <code>pinned</code>
-     * (one) says otherwise when it is created. Each entry lives in one of them, by its key's hash. Calls
-     * about one entry are linearizable. A call about several entries is atomic within a partition at
-     * most.
+     * <p>A map has 16 partitions by default. When the map is created, <code>partitions</code> can choose
+     * from 1 to 1,024, and <code>pinned</code> chooses a single partition. The hash of an entry's key
+     * selects its partition. Calls about one entry are linearizable. A call about several entries is
+     * atomic within a partition at most.
      *
-     * <p><code>ttl</code> is a time to live in seconds, above 0. It counts by the cluster's replicated
-     * time: an entry never expires early, but may be seen a little longer. That time stands still while
-     * the cluster is down.
+     * <p><code>ttl</code> is a time to live in seconds, above 0. It is measured on the cluster's
+     * replicated clock. An entry never expires early, but may stay visible a little longer. That clock
+     * stands still while the cluster is down.
      *
      * <p>An entry put with <code>session=true</code> lives as long as this client's session. It
      * disappears for all clients when this client is closed or loses its lease with the entry's group;
@@ -111,14 +111,14 @@ public class Primitives {
      * return an <code>UnreadableException</code> in place of the value or key. Such an entry can be
      * removed, and its value replaced, like any other.
      *
-     * <p>A map has 16 partitions, unless <code>partitions</code> (1 to 1,024) or <code>pinned</code>
-     * (one) says otherwise when it is created. Each entry lives in one of them, by its key's hash. Calls
-     * about one entry are linearizable. A call about several entries is atomic within a partition at
-     * most.
+     * <p>A map has 16 partitions by default. When the map is created, <code>partitions</code> can choose
+     * from 1 to 1,024, and <code>pinned</code> chooses a single partition. The hash of an entry's key
+     * selects its partition. Calls about one entry are linearizable. A call about several entries is
+     * atomic within a partition at most.
      *
-     * <p><code>ttl</code> is a time to live in seconds, above 0. It counts by the cluster's replicated
-     * time: an entry never expires early, but may be seen a little longer. That time stands still while
-     * the cluster is down.
+     * <p><code>ttl</code> is a time to live in seconds, above 0. It is measured on the cluster's
+     * replicated clock. An entry never expires early, but may stay visible a little longer. That clock
+     * stands still while the cluster is down.
      *
      * <p>An entry put with <code>session=true</code> lives as long as this client's session. It
      * disappears for all clients when this client is closed or loses its lease with the entry's group;
@@ -179,12 +179,12 @@ public class Primitives {
      * first served.
      *
      * <p>Only the fencing token, <code>grant.token</code>, protects a resource outside the cluster: send
-     * it along, and have the resource reject lower tokens. For co-located data, write in a transaction
-     * with the grant's <code>check</code>.
+     * the token with each request, and make the resource reject tokens below the highest that it has
+     * seen. For co-located data, write in a transaction with the grant's <code>check</code>.
      *
      * <p><code>delay</code> protects resources that do not check tokens: if the client's session ends
-     * before the release, the lock stays closed for this many seconds. A partitioned client has that time
-     * to notice.
+     * before the release, the lock stays closed for this many seconds. That gives a partitioned client
+     * time to notice that it has lost the lock.
      *
      * <p>The cluster removes a lock 30 to 60 seconds after its last use. Handles keep working and tokens
      * keep growing; only listings, <code>exists</code> and positions show the removal.
@@ -213,11 +213,13 @@ public class Primitives {
      *
      * <p>Other clients may store bytes that are not a valid value. <code>get</code> and
      * <code>getAndSet</code> then raise <code>UnreadableException</code>. <code>entry</code> and watches
-     * return it in place of the value. It can be set again and unset like any other.
+     * return an <code>UnreadableException</code> in place of the value. An unreadable value can be set
+     * again or unset like any other value.
      *
-     * <p><code>ttl</code> is a time to live in seconds, above 0. It counts by the cluster's replicated
-     * time: a value never expires early, but may be seen a little longer. That time stands still while
-     * the cluster is down. Setting it again without <code>ttl</code> makes it permanent.
+     * <p><code>ttl</code> is a time to live in seconds, above 0. It is measured on the cluster's
+     * replicated clock. A value never expires early, but may stay visible a little longer. That clock
+     * stands still while the cluster is down. Setting the value again without <code>ttl</code> makes it
+     * permanent.
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
      * the session lives, a write takes effect exactly once, however often the client has to send it.
@@ -247,11 +249,13 @@ public class Primitives {
      *
      * <p>Other clients may store bytes that are not a valid value. <code>get</code> and
      * <code>getAndSet</code> then raise <code>UnreadableException</code>. <code>entry</code> and watches
-     * return it in place of the value. It can be set again and unset like any other.
+     * return an <code>UnreadableException</code> in place of the value. An unreadable value can be set
+     * again or unset like any other value.
      *
-     * <p><code>ttl</code> is a time to live in seconds, above 0. It counts by the cluster's replicated
-     * time: a value never expires early, but may be seen a little longer. That time stands still while
-     * the cluster is down. Setting it again without <code>ttl</code> makes it permanent.
+     * <p><code>ttl</code> is a time to live in seconds, above 0. It is measured on the cluster's
+     * replicated clock. A value never expires early, but may stay visible a little longer. That clock
+     * stands still while the cluster is down. Setting the value again without <code>ttl</code> makes it
+     * permanent.
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
      * the session lives, a write takes effect exactly once, however often the client has to send it.
@@ -276,20 +280,20 @@ public class Primitives {
      * <p>Elements are str, bytes or int (64-bit), at most 1 KiB, like the keys of a map; 1 and "1"
      * differ. Anything else fails with InvalidArgumentException, or TooLargeException, before it is sent.
      * Other clients may store bytes that are not a valid element. Listings and watches return a
-     * <code>UnreadableException</code> in their place, which <code>remove</code> accepts.
+     * <code>UnreadableException</code> in place of such bytes. <code>remove</code> accepts that object.
      *
-     * <p>A set has 16 partitions, unless <code>partitions</code> (1 to 1,024) or <code>pinned</code>
-     * (one) says otherwise when it is created. Each element lives in one of them, by its hash. Calls
-     * about one element are linearizable. A call about several elements is atomic within a partition at
-     * most.
+     * <p>A set has 16 partitions by default. When the set is created, <code>partitions</code> can choose
+     * from 1 to 1,024, and <code>pinned</code> chooses a single partition. The hash of an element selects
+     * its partition. Calls about one element are linearizable. A call about several elements is atomic
+     * within a partition at most.
      *
-     * <p><code>ttl</code> is a time to live in seconds, above 0. It counts by the cluster's replicated
-     * time: an element never expires early, but may be seen a little longer. That time stands still while
-     * the cluster is down.
+     * <p><code>ttl</code> is a time to live in seconds, above 0. It is measured on the cluster's
+     * replicated clock. An element never expires early, but may stay visible a little longer. That clock
+     * stands still while the cluster is down.
      *
-     * <p>Watches report <code>put</code> for each element that is added, or added again,
-     * <code>removed</code>, <code>expired</code> and <code>cleared</code>. The element is the event's
-     * key; there is no value.
+     * <p>Watches report the events <code>put</code>, <code>removed</code>, <code>expired</code> and
+     * <code>cleared</code>. Adding an element causes a <code>put</code>, even if the set already has it.
+     * The element is the event's key; there is no value.
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
      * the session lives, a write takes effect exactly once, however often the client has to send it.
@@ -311,23 +315,23 @@ public class Primitives {
     }
 
     /**
-     * A first-in, first-out queue shared by all clients. Each element is delivered to one of them.
+     * A first-in, first-out queue shared by all clients. Each element is delivered to only one client.
      *
-     * <p>Elements are values like a map's. <code>capacity</code> (from 1) limits their number if it is
-     * given when the queue is created. Offering to a full queue fails with
+     * <p>A queue accepts the same values as a map. <code>capacity</code> (at least 1) limits the number
+     * of elements, if it is given when the queue is created. Offering to a full queue fails with
      * <code>QueueFullException</code> and changes nothing. A handle without <code>capacity</code> uses
      * the queue as it is. Pass <code>capacity</code> in every program, because the first write creates
      * the queue, even if that write is a <code>take</code>. <code>configure</code> changes the capacity.
      *
      * <p><code>poll</code> and <code>take</code> remove an element and deliver it to this caller only. If
      * the call is cancelled, the element returns to its place. **An element is lost** if the client dies,
-     * or loses its lease, after the queue has delivered it: there is no acknowledgement, and each element
-     * is delivered at most once.
+     * or loses its lease, after the queue has delivered the element. There is no acknowledgement, and
+     * each element is delivered at most once.
      *
      * <p>Other clients may offer bytes that are not a valid value. <code>poll</code> and
      * <code>take</code> remove such an element and raise <code>UnreadableException</code>, whose
      * <code>data</code> has the bytes. <code>peek</code> raises it, too. Listings and watches continue,
-     * and return it in place of the element.
+     * and return an <code>UnreadableException</code> in place of the element.
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails.
      * <code>read</code> sets the consistency level of a read; the default is the handle's.
@@ -347,23 +351,23 @@ public class Primitives {
     }
 
     /**
-     * A first-in, first-out queue shared by all clients. Each element is delivered to one of them.
+     * A first-in, first-out queue shared by all clients. Each element is delivered to only one client.
      *
-     * <p>Elements are values like a map's. <code>capacity</code> (from 1) limits their number if it is
-     * given when the queue is created. Offering to a full queue fails with
+     * <p>A queue accepts the same values as a map. <code>capacity</code> (at least 1) limits the number
+     * of elements, if it is given when the queue is created. Offering to a full queue fails with
      * <code>QueueFullException</code> and changes nothing. A handle without <code>capacity</code> uses
      * the queue as it is. Pass <code>capacity</code> in every program, because the first write creates
      * the queue, even if that write is a <code>take</code>. <code>configure</code> changes the capacity.
      *
      * <p><code>poll</code> and <code>take</code> remove an element and deliver it to this caller only. If
      * the call is cancelled, the element returns to its place. **An element is lost** if the client dies,
-     * or loses its lease, after the queue has delivered it: there is no acknowledgement, and each element
-     * is delivered at most once.
+     * or loses its lease, after the queue has delivered the element. There is no acknowledgement, and
+     * each element is delivered at most once.
      *
      * <p>Other clients may offer bytes that are not a valid value. <code>poll</code> and
      * <code>take</code> remove such an element and raise <code>UnreadableException</code>, whose
      * <code>data</code> has the bytes. <code>peek</code> raises it, too. Listings and watches continue,
-     * and return it in place of the element.
+     * and return an <code>UnreadableException</code> in place of the element.
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails.
      * <code>read</code> sets the consistency level of a read; the default is the handle's.
@@ -383,18 +387,18 @@ public class Primitives {
     }
 
     /**
-     * One leader at a time among all clients that campaign. Candidates lead in the order in which they
-     * came.
+     * Elects one leader at a time among all clients that campaign. Candidates lead in the order in which
+     * they arrived.
      *
      * <p><code>term.term</code> is the fencing token. Send it along with the leader's requests, and have
-     * their receivers reject lower ones: only that stops a previous leader that does not know yet that it
-     * was replaced.
+     * their receivers reject lower tokens. Nothing else can stop a previous leader that does not yet know
+     * it was replaced.
      *
-     * <p>A client may campaign several times at once; each is a candidate of its own.
-     * <code>observe</code> follows the leaders.
+     * <p>A client may campaign several times at once; each campaign is a separate candidate.
+     * <code>observe</code> reports each change of leader.
      *
      * <p>The cluster removes an election without candidates 15 to 16 minutes after its last use. A watch
-     * or <code>observe</code> counts as a use. Tokens keep growing.
+     * or <code>observe</code> counts as a use. Fencing tokens keep growing after a removal.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
      * (ReadLevel)
@@ -410,18 +414,18 @@ public class Primitives {
     }
 
     /**
-     * One leader at a time among all clients that campaign. Candidates lead in the order in which they
-     * came.
+     * Elects one leader at a time among all clients that campaign. Candidates lead in the order in which
+     * they arrived.
      *
      * <p><code>term.term</code> is the fencing token. Send it along with the leader's requests, and have
-     * their receivers reject lower ones: only that stops a previous leader that does not know yet that it
-     * was replaced.
+     * their receivers reject lower tokens. Nothing else can stop a previous leader that does not yet know
+     * it was replaced.
      *
-     * <p>A client may campaign several times at once; each is a candidate of its own.
-     * <code>observe</code> follows the leaders.
+     * <p>A client may campaign several times at once; each campaign is a separate candidate.
+     * <code>observe</code> reports each change of leader.
      *
      * <p>The cluster removes an election without candidates 15 to 16 minutes after its last use. A watch
-     * or <code>observe</code> counts as a use. Tokens keep growing.
+     * or <code>observe</code> counts as a use. Fencing tokens keep growing after a removal.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
      * (ReadLevel)
@@ -439,9 +443,10 @@ public class Primitives {
     /**
      * Elements by index, shared by all clients.
      *
-     * <p>Elements are values like a map's. Indexes are Python's: from 0, and below 0 from the end. Each
-     * call is atomic, and access by index is fast in a list of millions, too. Other clients may insert
-     * and remove elements at any time, so an index that you learned earlier may now be another element's.
+     * <p>Elements can be the same values as in a map. Indexes work as in Python: they start at 0, and
+     * negative indexes count from the end. Each call is atomic. Access by index is fast even with
+     * millions of elements. Other clients may insert and remove elements at any time, so an index that
+     * you learned earlier may now refer to another element.
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
      * the session lives, a write takes effect exactly once, however often the client has to send it.
@@ -463,9 +468,10 @@ public class Primitives {
     /**
      * Elements by index, shared by all clients.
      *
-     * <p>Elements are values like a map's. Indexes are Python's: from 0, and below 0 from the end. Each
-     * call is atomic, and access by index is fast in a list of millions, too. Other clients may insert
-     * and remove elements at any time, so an index that you learned earlier may now be another element's.
+     * <p>Elements can be the same values as in a map. Indexes work as in Python: they start at 0, and
+     * negative indexes count from the end. Each call is atomic. Access by index is fast even with
+     * millions of elements. Other clients may insert and remove elements at any time, so an index that
+     * you learned earlier may now refer to another element.
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
      * the session lives, a write takes effect exactly once, however often the client has to send it.
@@ -485,32 +491,35 @@ public class Primitives {
     }
 
     /**
-     * Tasks for workers. Each task is given to one worker at a time, until one completes it.
+     * A work queue, which distributes tasks to workers. Each task is assigned to one worker at a time,
+     * until a worker completes it.
      *
-     * <p>A worker has a task under its client's lease, which the client renews as long as it lives. If
-     * the worker dies, freezes or is partitioned from the cluster, the lease ends and the next worker
-     * gets the task. The previous worker cannot complete it any more. So a task runs **at least once**:
-     * it may run twice if a worker is lost before the cluster knows that the task is done.
+     * <p>A worker holds a task under its client's lease. The client renews the lease for as long as it
+     * runs. If the worker dies, freezes or is partitioned from the cluster, the lease ends and the next
+     * worker gets the task. The previous worker cannot complete it any more. So a task runs **at least
+     * once**: it may run twice if a worker is lost before the cluster knows that the task is done.
      * <code>task.token</code> is a fencing token: send it along with changes outside the cluster, and
      * reject lower tokens for the same task there.
      *
      * <p>Workers get tasks with a higher <code>priority</code> first, and those of equal priority in the
      * order in which they were submitted. A task that is returned takes its old place. From feature level
-     * 14 on, a task that keeps failing goes behind the ready tasks of its priority: after its third
-     * attempt, when its pause or its timeout ends, and after its tenth lost worker.
+     * 14 on, a task that keeps failing moves behind the ready tasks of the same priority. From its third
+     * attempt on, that happens whenever its retry delay or its timeout ends. It also happens after the
+     * task has lost ten workers.
      *
-     * <p><code>attempts</code> (from 1) limits how often a task may fail, if it is given when the queue
-     * is created. After that the task is a dead letter: <code>deadLetters</code> lists them, and
-     * <code>retry</code> queues one again. Without it, a task is tried until a worker completes it. A
-     * handle without <code>attempts</code> uses the queue as it is. Pass <code>attempts</code> in every
-     * program, because the first write creates the queue, even if that write is a worker's
-     * <code>take</code>. <code>configure</code> changes the limit.
+     * <p><code>attempts</code> (at least 1) limits how often a task may fail, if it is given when the
+     * queue is created. After that many failures, the task becomes a dead letter:
+     * <code>deadLetters</code> lists them, and <code>retry</code> queues one again. Without
+     * <code>attempts</code>, a task is tried until a worker completes it. A handle without
+     * <code>attempts</code> uses the queue as it is. Pass <code>attempts</code> in every program, because
+     * the first write creates the queue, even if that write is a worker's <code>take</code>.
+     * <code>configure</code> changes the limit.
      *
      * <p>An attempt does not count as failed if its worker is stopped, killed or partitioned. But a task
      * may crash its workers: if <code>attempts</code> is given, a task that has lost 10 workers is a dead
      * letter, too, and its <code>reason</code> says so.
      *
-     * <p>Tasks are values like a map's. Every call waits for the cluster and fails with
+     * <p>A task can be any value that a map accepts. Every call waits for the cluster and fails with
      * <code>QuorateError</code> if that fails. <code>read</code> sets the consistency level of a read;
      * the default is the handle's.
      *
@@ -529,32 +538,35 @@ public class Primitives {
     }
 
     /**
-     * Tasks for workers. Each task is given to one worker at a time, until one completes it.
+     * A work queue, which distributes tasks to workers. Each task is assigned to one worker at a time,
+     * until a worker completes it.
      *
-     * <p>A worker has a task under its client's lease, which the client renews as long as it lives. If
-     * the worker dies, freezes or is partitioned from the cluster, the lease ends and the next worker
-     * gets the task. The previous worker cannot complete it any more. So a task runs **at least once**:
-     * it may run twice if a worker is lost before the cluster knows that the task is done.
+     * <p>A worker holds a task under its client's lease. The client renews the lease for as long as it
+     * runs. If the worker dies, freezes or is partitioned from the cluster, the lease ends and the next
+     * worker gets the task. The previous worker cannot complete it any more. So a task runs **at least
+     * once**: it may run twice if a worker is lost before the cluster knows that the task is done.
      * <code>task.token</code> is a fencing token: send it along with changes outside the cluster, and
      * reject lower tokens for the same task there.
      *
      * <p>Workers get tasks with a higher <code>priority</code> first, and those of equal priority in the
      * order in which they were submitted. A task that is returned takes its old place. From feature level
-     * 14 on, a task that keeps failing goes behind the ready tasks of its priority: after its third
-     * attempt, when its pause or its timeout ends, and after its tenth lost worker.
+     * 14 on, a task that keeps failing moves behind the ready tasks of the same priority. From its third
+     * attempt on, that happens whenever its retry delay or its timeout ends. It also happens after the
+     * task has lost ten workers.
      *
-     * <p><code>attempts</code> (from 1) limits how often a task may fail, if it is given when the queue
-     * is created. After that the task is a dead letter: <code>deadLetters</code> lists them, and
-     * <code>retry</code> queues one again. Without it, a task is tried until a worker completes it. A
-     * handle without <code>attempts</code> uses the queue as it is. Pass <code>attempts</code> in every
-     * program, because the first write creates the queue, even if that write is a worker's
-     * <code>take</code>. <code>configure</code> changes the limit.
+     * <p><code>attempts</code> (at least 1) limits how often a task may fail, if it is given when the
+     * queue is created. After that many failures, the task becomes a dead letter:
+     * <code>deadLetters</code> lists them, and <code>retry</code> queues one again. Without
+     * <code>attempts</code>, a task is tried until a worker completes it. A handle without
+     * <code>attempts</code> uses the queue as it is. Pass <code>attempts</code> in every program, because
+     * the first write creates the queue, even if that write is a worker's <code>take</code>.
+     * <code>configure</code> changes the limit.
      *
      * <p>An attempt does not count as failed if its worker is stopped, killed or partitioned. But a task
      * may crash its workers: if <code>attempts</code> is given, a task that has lost 10 workers is a dead
      * letter, too, and its <code>reason</code> says so.
      *
-     * <p>Tasks are values like a map's. Every call waits for the cluster and fails with
+     * <p>A task can be any value that a map accepts. Every call waits for the cluster and fails with
      * <code>QuorateError</code> if that fails. <code>read</code> sets the consistency level of a read;
      * the default is the handle's.
      *
@@ -576,11 +588,12 @@ public class Primitives {
      * A number of permits for all clients of the cluster, such as ten connections to a database.
      *
      * <p><code>permits</code> sets the total number of permits if this call creates the semaphore; the
-     * default is 1. Another handle must give the same number or none. <code>resize</code> changes the
-     * number later. Handles may then give the first number, the current one or none.
+     * default is 1. Other handles must pass the same number, or omit <code>permits</code>.
+     * <code>resize</code> changes the number later. After that, a handle may pass either the initial
+     * number or the current number.
      *
      * <p>Each grant has a fencing token, <code>permit.token</code>, higher than all earlier ones. Any
-     * task may hold several grants, and only the grant itself releases its permits.
+     * task may hold several grants, and permits can be released only through their grant.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String),
      * <code>permits</code> (Long), <code>read</code> (ReadLevel)
@@ -599,8 +612,8 @@ public class Primitives {
      * A lock for many readers or one writer at a time, among all clients of the cluster.
      *
      * <p>A writer's fencing token, <code>grant.token</code>, is higher than those of all previous
-     * holders. Send it along with each write, and have the resource reject lower tokens than that of the
-     * last writer.
+     * holders. Send the token with each write, and make the resource reject tokens below the last
+     * writer's token.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
      * (ReadLevel)
@@ -622,13 +635,14 @@ public class Primitives {
      * <code>removeZeros</code>.
      *
      * <p>As a multiset, a key is an element and its number says how often it is there.
-     * <code>addMany</code> adds elements, <code>discard</code> takes some away but never more than there
-     * are, <code>total</code> counts all of them, and <code>mostCommon</code> lists the most frequent
-     * ones.
+     * <code>addMany</code> adds elements, <code>discard</code> removes copies of an element but never
+     * goes below 0, <code>total</code> counts all of them, and <code>mostCommon</code> lists the most
+     * frequent ones.
      *
-     * <p>It has 16 partitions, unless <code>partitions</code> (1 to 1,024) or <code>pinned</code> (one)
-     * says otherwise when it is created. Each key lives in one of them, by its hash. Calls about one key
-     * are linearizable. A call about several keys is atomic within a partition at most.
+     * <p>A counter map has 16 partitions by default. When you create it, <code>partitions</code> sets
+     * another count (1 to 1,024), and <code>pinned</code> gives it a single partition. The hash of a key
+     * selects its partition. Calls about one key are linearizable. A call about several keys is at best
+     * atomic within each partition.
      *
      * <p>Watches report <code>put</code> with the new number, <code>removed</code> and
      * <code>cleared</code>.
@@ -656,15 +670,15 @@ public class Primitives {
     /**
      * Several values for each key, shared by all clients.
      *
-     * <p>A key has each value once, and its values keep the order in which they were put. Keys and values
-     * are like those of a map. 1, 1.0 and true are different values; the order of dicts' keys does not
-     * matter. Putting, finding and removing a value takes as long in a key with a million values as in
-     * one with few.
+     * <p>A key cannot have the same value twice, and its values keep the order in which they were put.
+     * Keys and values are like those of a map. 1, 1.0 and true are different values; the order of dicts'
+     * keys does not matter. Putting, finding and removing a value takes the same time whether the key has
+     * a million values or only a few.
      *
-     * <p>It has 16 partitions, unless <code>partitions</code> (1 to 1,024) or <code>pinned</code> (one)
-     * says otherwise when it is created. All values of a key live in one of them, by the key's hash.
-     * Calls about one key are linearizable. A call about several keys is atomic within a partition at
-     * most.
+     * <p>A multimap has 16 partitions by default. When it is created, <code>partitions</code> can choose
+     * from 1 to 1,024, and <code>pinned</code> chooses a single partition. All values of a key live in
+     * the partition that the key's hash selects. Calls about one key are linearizable. A call about
+     * several keys is atomic within a partition at most.
      *
      * <p>Other clients may store bytes that are not a valid value. Listings and watches return a
      * <code>UnreadableException</code> in their place.
@@ -692,15 +706,15 @@ public class Primitives {
     /**
      * Several values for each key, shared by all clients.
      *
-     * <p>A key has each value once, and its values keep the order in which they were put. Keys and values
-     * are like those of a map. 1, 1.0 and true are different values; the order of dicts' keys does not
-     * matter. Putting, finding and removing a value takes as long in a key with a million values as in
-     * one with few.
+     * <p>A key cannot have the same value twice, and its values keep the order in which they were put.
+     * Keys and values are like those of a map. 1, 1.0 and true are different values; the order of dicts'
+     * keys does not matter. Putting, finding and removing a value takes the same time whether the key has
+     * a million values or only a few.
      *
-     * <p>It has 16 partitions, unless <code>partitions</code> (1 to 1,024) or <code>pinned</code> (one)
-     * says otherwise when it is created. All values of a key live in one of them, by the key's hash.
-     * Calls about one key are linearizable. A call about several keys is atomic within a partition at
-     * most.
+     * <p>A multimap has 16 partitions by default. When it is created, <code>partitions</code> can choose
+     * from 1 to 1,024, and <code>pinned</code> chooses a single partition. All values of a key live in
+     * the partition that the key's hash selects. Calls about one key are linearizable. A call about
+     * several keys is atomic within a partition at most.
      *
      * <p>Other clients may store bytes that are not a valid value. Listings and watches return a
      * <code>UnreadableException</code> in their place.
@@ -728,8 +742,9 @@ public class Primitives {
     /**
      * A group of clients that know each other: for service discovery, and for work among peers.
      *
-     * <p>Members receive messages and acknowledge them: <code>send</code> to one, <code>sendAny</code>,
-     * <code>sendAll</code>. Senders need not be members.
+     * <p>Members receive messages and acknowledge them. <code>send</code> addresses a specific member,
+     * <code>sendAny</code> any one member, and <code>sendAll</code> every member. Senders need not be
+     * members.
      *
      * <p>These are groups of your programs. A *Raft group* is something else: nodes that replicate a part
      * of all data. On the command line, this type is <code>quorate client-group</code>, and <code>quorate
@@ -752,8 +767,9 @@ public class Primitives {
     /**
      * A group of clients that know each other: for service discovery, and for work among peers.
      *
-     * <p>Members receive messages and acknowledge them: <code>send</code> to one, <code>sendAny</code>,
-     * <code>sendAll</code>. Senders need not be members.
+     * <p>Members receive messages and acknowledge them. <code>send</code> addresses a specific member,
+     * <code>sendAny</code> any one member, and <code>sendAll</code> every member. Senders need not be
+     * members.
      *
      * <p>These are groups of your programs. A *Raft group* is something else: nodes that replicate a part
      * of all data. On the command line, this type is <code>quorate client-group</code>, and <code>quorate
@@ -774,16 +790,16 @@ public class Primitives {
     }
 
     /**
-     * A map whose entries are in the order of their keys: ints, then bytes, then strs, each in its own
-     * order (strs by code point). It has all methods of <code>DistributedMap</code>, and finds
-     * neighbours, ranges and both ends.
+     * A map whose entries are sorted by key. Int keys come first, then bytes, then strs. Strs are sorted
+     * by code point. A sorted map has all methods of <code>DistributedMap</code>. It can also find a
+     * key's neighbours, a range of keys, and the first and last entries.
      *
      * <p>A sorted map has one partition by default, so that each call sees and changes one consistent
      * state: <code>first</code>, <code>popFirst</code> and <code>append</code> are atomic, and cost the
      * same for ten entries and for a million. In return, one Raft group carries the whole load. With
      * <code>partitions</code> (1 to 1,024), given when the map is created, keys are spread over many
-     * groups by their hash. Calls about one key then scale as in a map, but a call that concerns the
-     * order asks each partition separately, and is not atomic.
+     * groups by their hash. Calls about one key then scale as in a map, but a call that depends on the
+     * order of keys asks each partition separately, and is not atomic.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String),
      * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
@@ -802,16 +818,16 @@ public class Primitives {
     }
 
     /**
-     * A map whose entries are in the order of their keys: ints, then bytes, then strs, each in its own
-     * order (strs by code point). It has all methods of <code>DistributedMap</code>, and finds
-     * neighbours, ranges and both ends.
+     * A map whose entries are sorted by key. Int keys come first, then bytes, then strs. Strs are sorted
+     * by code point. A sorted map has all methods of <code>DistributedMap</code>. It can also find a
+     * key's neighbours, a range of keys, and the first and last entries.
      *
      * <p>A sorted map has one partition by default, so that each call sees and changes one consistent
      * state: <code>first</code>, <code>popFirst</code> and <code>append</code> are atomic, and cost the
      * same for ten entries and for a million. In return, one Raft group carries the whole load. With
      * <code>partitions</code> (1 to 1,024), given when the map is created, keys are spread over many
-     * groups by their hash. Calls about one key then scale as in a map, but a call that concerns the
-     * order asks each partition separately, and is not atomic.
+     * groups by their hash. Calls about one key then scale as in a map, but a call that depends on the
+     * order of keys asks each partition separately, and is not atomic.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String),
      * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
@@ -830,9 +846,9 @@ public class Primitives {
     }
 
     /**
-     * A set whose elements are in order: ints, then bytes, then strs, each in its own order (strs by code
-     * point). It has all methods of <code>DistributedSet</code>, and finds neighbours, ranges and both
-     * ends.
+     * A set whose elements are sorted. Ints come first, then bytes, then strs. Strs are sorted by code
+     * point. A sorted set has all methods of <code>DistributedSet</code>. It can also find an element's
+     * neighbours, a range of elements, and the first and last elements.
      *
      * <p>Like a sorted map, it has one partition by default, so that each call sees and changes one
      * consistent state. With <code>partitions</code> (1 to 1,024), given when the set is created,
@@ -858,7 +874,7 @@ public class Primitives {
      * started".
      *
      * <p><code>count</code> sets the initial count if this call creates the latch; the default is 1.
-     * Another handle must give the same number or none. A latch stays open once its count is 0, until
+     * Another handle must give the same number, or omit it. A latch stays open once its count is 0, until
      * <code>reset</code>.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String), <code>count</code>
@@ -879,11 +895,11 @@ public class Primitives {
      * several come from one client.
      *
      * <p><code>await</code> returns once <code>parties</code> calls wait, and the barrier then starts
-     * over for later calls. <code>enter</code> and <code>leave</code> are for work in rounds: all begin
-     * together, and all have finished before any continues.
+     * over for later calls. <code>enter</code> and <code>leave</code> are for work in rounds: all parties
+     * begin together, and no party continues until all have finished.
      *
      * <p><code>parties</code> sets the number of parties if this call creates the barrier; the default is
-     * 2. Another handle must give the same number or none. <code>configure</code> changes it.
+     * 2. Another handle must give the same number, or omit it. <code>configure</code> changes the number.
      *
      * <p>If the session of a client ends while it waits, the others would wait in vain. So the barrier is
      * then *broken*: all waiting calls raise BrokenBarrierException, and so do later ones until
@@ -908,8 +924,9 @@ public class Primitives {
      * the generator is deleted, a new generator with the same name continues after these numbers.
      *
      * <p>The handle fetches <code>block</code> ids at once, by default 1,000, and <code>next</code>
-     * returns most of them without waiting for the cluster. So keep the handle. Ids that it has not
-     * returned are lost with it, and ids of several clients are not in the order of the calls.
+     * returns most of them without waiting for the cluster. So reuse the handle. If you discard it, the
+     * ids that it has fetched but not returned are lost. Ids from different clients are not in the order
+     * of the calls.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String), <code>block</code>
      * (Long), <code>read</code> (ReadLevel)
@@ -928,16 +945,16 @@ public class Primitives {
      * An append-only sequence of entries, which all clients can read any number of times.
      *
      * <p>An entry has an index, from 0, which never changes. <code>read</code> reads the existing
-     * entries, and <code>tail</code> also follows new entries. <code>consume</code> does so for a named
-     * consumer, whose position the cluster remembers: after a restart of the program, or of the whole
-     * cluster, it resumes where it stopped.
+     * entries, and <code>tail</code> also follows new entries. <code>consume</code> follows the log as a
+     * named consumer, whose position the cluster remembers. After a restart of the program, or of the
+     * whole cluster, the consumer resumes where it stopped.
      *
      * <p>A log grows until it is trimmed: <code>retain</code> limits the number, the size or the age of
-     * the entries, and <code>trim</code> removes the first ones. Neither waits for slow consumers. A
-     * consumer that has missed entries fails with <code>EntriesMissedException</code>, which says how
-     * many, and can then continue.
+     * the entries, and <code>trim</code> removes the oldest entries. Neither waits for slow consumers. A
+     * consumer that has missed entries fails with <code>EntriesMissedException</code> with the number of
+     * missed entries. The consumer can then continue.
      *
-     * <p>Values are like a map's. Every call waits for the cluster and fails with
+     * <p>A log accepts the same values as a map. Every call waits for the cluster and fails with
      * <code>QuorateError</code> if that fails. <code>read</code> sets the consistency level of a read;
      * the default is the handle's.
      *
@@ -958,16 +975,16 @@ public class Primitives {
      * An append-only sequence of entries, which all clients can read any number of times.
      *
      * <p>An entry has an index, from 0, which never changes. <code>read</code> reads the existing
-     * entries, and <code>tail</code> also follows new entries. <code>consume</code> does so for a named
-     * consumer, whose position the cluster remembers: after a restart of the program, or of the whole
-     * cluster, it resumes where it stopped.
+     * entries, and <code>tail</code> also follows new entries. <code>consume</code> follows the log as a
+     * named consumer, whose position the cluster remembers. After a restart of the program, or of the
+     * whole cluster, the consumer resumes where it stopped.
      *
      * <p>A log grows until it is trimmed: <code>retain</code> limits the number, the size or the age of
-     * the entries, and <code>trim</code> removes the first ones. Neither waits for slow consumers. A
-     * consumer that has missed entries fails with <code>EntriesMissedException</code>, which says how
-     * many, and can then continue.
+     * the entries, and <code>trim</code> removes the oldest entries. Neither waits for slow consumers. A
+     * consumer that has missed entries fails with <code>EntriesMissedException</code> with the number of
+     * missed entries. The consumer can then continue.
      *
-     * <p>Values are like a map's. Every call waits for the cluster and fails with
+     * <p>A log accepts the same values as a map. Every call waits for the cluster and fails with
      * <code>QuorateError</code> if that fails. <code>read</code> sets the consistency level of a read;
      * the default is the handle's.
      *
@@ -987,11 +1004,11 @@ public class Primitives {
     /**
      * A replicated state machine of your own class; see <code>StateMachine</code>.
      *
-     * <p><code>kind</code> is the class, or its name, which stands for its version 1;
-     * <code>"Seats:2"</code> selects version 2. The nodes must have loaded the class: <code>quorate serve
-     * --machine MODULE</code>. The first call creates the machine. With a class of a higher version than
-     * the machine's, the first command upgrades it, once all nodes know that version. Without
-     * <code>kind</code> you use the machine as it is.
+     * <p><code>kind</code> is the class or its name. A plain name means version 1; <code>"Seats:2"</code>
+     * selects version 2. The nodes must have loaded the class: <code>quorate serve --machine
+     * MODULE</code>. The first call creates the machine. If <code>kind</code> has a higher version than
+     * the machine, the first command upgrades the machine, provided that all nodes have loaded that
+     * version. Without <code>kind</code>, calls use the machine's current class and version.
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
      * the session lives, a command takes effect exactly once, however often the client has to send it.
@@ -1016,11 +1033,11 @@ public class Primitives {
     /**
      * A replicated state machine of your own class; see <code>StateMachine</code>.
      *
-     * <p><code>kind</code> is the class, or its name, which stands for its version 1;
-     * <code>"Seats:2"</code> selects version 2. The nodes must have loaded the class: <code>quorate serve
-     * --machine MODULE</code>. The first call creates the machine. With a class of a higher version than
-     * the machine's, the first command upgrades it, once all nodes know that version. Without
-     * <code>kind</code> you use the machine as it is.
+     * <p><code>kind</code> is the class or its name. A plain name means version 1; <code>"Seats:2"</code>
+     * selects version 2. The nodes must have loaded the class: <code>quorate serve --machine
+     * MODULE</code>. The first call creates the machine. If <code>kind</code> has a higher version than
+     * the machine, the first command upgrades the machine, provided that all nodes have loaded that
+     * version. Without <code>kind</code>, calls use the machine's current class and version.
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
      * the session lives, a command takes effect exactly once, however often the client has to send it.
@@ -1045,17 +1062,17 @@ public class Primitives {
     /**
      * Nodes by path, such as <code>/config/db</code>, each with a value and any number of children.
      *
-     * <p>A path has up to 100 names and 1 KiB in UTF-8, with a slash before each name. Names are any text
-     * without slashes and zero bytes, but not <code>.</code> and <code>..</code>. The top,
-     * <code>/</code>, always exists and has no value. Values are those of a map.
+     * <p>A path has up to 100 names and 1 KiB in UTF-8, with a slash before each name. A name is any text
+     * without slashes or zero bytes, except <code>.</code> and <code>..</code>. The root, <code>/</code>,
+     * always exists and has no value. A tree accepts the same values as a map.
      *
-     * <p>A node made with <code>session=true</code> lives as long as this client's session, like such an
-     * entry of a map, and has no children. With <code>sequential=true</code> the cluster adds a new
-     * number to the name. Programs written for ZooKeeper build locks and elections from these two
-     * options; Quorate has dedicated types for both.
+     * <p>A node made with <code>session=true</code> lives as long as this client's session, and cannot
+     * have children. With <code>sequential=true</code> the cluster adds a new number to the name.
+     * Programs written for ZooKeeper build locks and elections from these two options; Quorate has
+     * dedicated types for both.
      *
-     * <p>The whole tree is in one Raft group, so calls take effect one after the other. They cost the
-     * same at any depth.
+     * <p>The whole tree is in one Raft group, so calls take effect one after the other. The cost of a
+     * call does not depend on the node's depth.
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
      * the session lives, a write takes effect exactly once, however often the client has to send it.
@@ -1077,17 +1094,17 @@ public class Primitives {
     /**
      * Nodes by path, such as <code>/config/db</code>, each with a value and any number of children.
      *
-     * <p>A path has up to 100 names and 1 KiB in UTF-8, with a slash before each name. Names are any text
-     * without slashes and zero bytes, but not <code>.</code> and <code>..</code>. The top,
-     * <code>/</code>, always exists and has no value. Values are those of a map.
+     * <p>A path has up to 100 names and 1 KiB in UTF-8, with a slash before each name. A name is any text
+     * without slashes or zero bytes, except <code>.</code> and <code>..</code>. The root, <code>/</code>,
+     * always exists and has no value. A tree accepts the same values as a map.
      *
-     * <p>A node made with <code>session=true</code> lives as long as this client's session, like such an
-     * entry of a map, and has no children. With <code>sequential=true</code> the cluster adds a new
-     * number to the name. Programs written for ZooKeeper build locks and elections from these two
-     * options; Quorate has dedicated types for both.
+     * <p>A node made with <code>session=true</code> lives as long as this client's session, and cannot
+     * have children. With <code>sequential=true</code> the cluster adds a new number to the name.
+     * Programs written for ZooKeeper build locks and elections from these two options; Quorate has
+     * dedicated types for both.
      *
-     * <p>The whole tree is in one Raft group, so calls take effect one after the other. They cost the
-     * same at any depth.
+     * <p>The whole tree is in one Raft group, so calls take effect one after the other. The cost of a
+     * call does not depend on the node's depth.
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
      * the session lives, a write takes effect exactly once, however often the client has to send it.
@@ -1107,8 +1124,8 @@ public class Primitives {
     }
 
     /**
-     * Entries by key, for programs that know etcd: transactions that compare and then write, reads at
-     * earlier revisions, and leases.
+     * A key-value store for programs that know etcd. It offers transactions that compare and then write,
+     * reads at earlier revisions, and leases.
      *
      * <p>Keys and values are those of a map, and keys have the order of a sorted map. The whole key space
      * is in one Raft group, so all calls take effect one after the other. Each change has a *revision*, a
@@ -1117,9 +1134,9 @@ public class Primitives {
      *
      * <p>Every earlier revision can be read until the history is compacted: with <code>compact</code>, or
      * automatically with <code>keepHistory</code>. Without either, the history grows with every change.
-     * Reading an earlier revision than the oldest one fails with <code>CompactedException</code>, which
-     * names the oldest revision. So does reading a revision from before the key space was created, such
-     * as one of a deleted key space of the same name.
+     * Reading a compacted revision fails with <code>CompactedException</code>, which names the oldest
+     * readable revision. The same error is raised for a revision from before the key space was created,
+     * for example from a deleted key space of the same name.
      *
      * <p>Use a map where no transactions or earlier revisions are needed: it spreads its load over many
      * groups.
@@ -1143,8 +1160,8 @@ public class Primitives {
     }
 
     /**
-     * Entries by key, for programs that know etcd: transactions that compare and then write, reads at
-     * earlier revisions, and leases.
+     * A key-value store for programs that know etcd. It offers transactions that compare and then write,
+     * reads at earlier revisions, and leases.
      *
      * <p>Keys and values are those of a map, and keys have the order of a sorted map. The whole key space
      * is in one Raft group, so all calls take effect one after the other. Each change has a *revision*, a
@@ -1153,9 +1170,9 @@ public class Primitives {
      *
      * <p>Every earlier revision can be read until the history is compacted: with <code>compact</code>, or
      * automatically with <code>keepHistory</code>. Without either, the history grows with every change.
-     * Reading an earlier revision than the oldest one fails with <code>CompactedException</code>, which
-     * names the oldest revision. So does reading a revision from before the key space was created, such
-     * as one of a deleted key space of the same name.
+     * Reading a compacted revision fails with <code>CompactedException</code>, which names the oldest
+     * readable revision. The same error is raised for a revision from before the key space was created,
+     * for example from a deleted key space of the same name.
      *
      * <p>Use a map where no transactions or earlier revisions are needed: it spreads its load over many
      * groups.
@@ -1179,17 +1196,16 @@ public class Primitives {
     }
 
     /**
-     * The entries that etcd's clients see, for Python programs: the same keys and values, as bytes, and
-     * the same revisions.
+     * A key space that Python programs share with etcd's clients. Both see the same keys and values, as
+     * bytes, and the same revisions.
      *
-     * <p>Nodes that serve etcd's API use each namespace's key space with the name <code>etcd</code>,
-     * which is also this handle's default name. Its revisions are etcd's: the first change has revision
-     * 2, and each call that changes something adds 1. Keys and values that are given as text are encoded
-     * as UTF-8.
+     * <p>In each namespace, the etcd API serves the key space named <code>etcd</code>. That is also this
+     * handle's default name. Revisions are numbered as in etcd: the first change has revision 2, and each
+     * call that changes something adds 1. Keys and values that are given as text are encoded as UTF-8.
      *
-     * <p>Every earlier revision can be read until <code>compact</code>. Reading an older one fails with
-     * <code>CompactedException</code>. After a restore from a backup, and if the key space is deleted and
-     * created again, the revisions skip far ahead.
+     * <p>Every earlier revision can be read until <code>compact</code>. Reading a compacted revision
+     * fails with <code>CompactedException</code>. The revisions skip far ahead after a restore from a
+     * backup, and after the key space is deleted and created again.
      *
      * <p>Programs that need no compatibility with etcd are better served by <code>DistributedKv</code>.
      * Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While the
@@ -1222,8 +1238,8 @@ public class Primitives {
     }
 
     /**
-     * Whether a primitive of this name exists, whatever its type. A primitive counts until its deletion
-     * is complete.
+     * Whether a primitive of this name exists, whatever its type. A primitive that is being deleted still
+     * exists until the deletion is complete.
      *
      * @param options <code>namespace</code> (String), <code>timeout</code>
      */
@@ -1238,9 +1254,10 @@ public class Primitives {
      * <p><code>prefix</code> selects names that begin with it, and <code>type</code> a single type, such
      * as <code>"map"</code>. Names are fetched in pages, so changes during the listing may be missing.
      *
-     * <p><code>together</code> selects the primitives of that key. The <code>name</code> of such a
-     * primitive begins with its key and the character U+001F, and the client opens it by that name, too.
-     * <code>together</code> and <code>ownName</code> of an item have the two parts.
+     * <p><code>together</code> selects the primitives that have this co-location key. The
+     * <code>name</code> of such a primitive begins with its key and the character U+001F. The client can
+     * also open the primitive by that full name. An item's <code>together</code> attribute is the key,
+     * and its <code>ownName</code> is the rest of the name.
      *
      * <p>Throws InvalidArgumentException for an unknown type.
      *
@@ -1272,8 +1289,9 @@ public class Primitives {
     }
 
     /**
-     * Deletes all primitives of a namespace, each as by its <code>delete()</code>, and returns how many.
-     * The default namespace is <code>""</code>. Quotas of the namespace, and rights for it, stay.
+     * Deletes all primitives of a namespace, each as by its <code>delete()</code>, and returns how many
+     * it deleted. The default namespace is <code>""</code>. The namespace's quotas and access rights are
+     * kept.
      *
      * <p>The deletion is not atomic. If the call is cancelled or fails, call it again to delete the rest.
      * Primitives that programs create meanwhile may stay, and so do those that the user may not read.
@@ -1283,18 +1301,20 @@ public class Primitives {
      *
      * <p>Deleting a held primitive, here or by its <code>delete()</code>, notifies its holders within
      * half a second. A holder gives up its hold when it releases its grant, and at the latest when its
-     * lease has no time left. A caller that deletes what it has acquired itself gives up its hold by
-     * deleting, even if it has passed the grant on. Waiting calls keep waiting, in a new order. They
-     * create the name again with its initial settings, so a semaphore forgets a <code>resize</code>.
+     * lease has no time left. If the deleting caller has acquired the primitive itself, the deletion
+     * releases that hold, even if the caller has passed the grant on. Waiting calls keep waiting, but
+     * their order may change. They create the primitive again with its initial settings, so a semaphore
+     * loses the effect of a <code>resize</code>.
      *
-     * <p>Until the holders of a lock, semaphore or election have let go, <code>tryAcquire</code> gets
-     * nothing, <code>resize</code> fails with <code>OverloadedException</code>, and calls with other
-     * settings or of another type wait. Until those of a map or group have, no key can be locked, no
-     * member joins, and writes to a partitioned map may wait. The name of a work queue, barrier or key
-     * space is free at once.
+     * <p>Until the holders of a lock, semaphore or election have released it, <code>tryAcquire</code>
+     * returns nothing, <code>resize</code> fails with <code>OverloadedException</code>, and calls with
+     * other settings or of another type wait. Until the holders of a map or group have released their
+     * holds, no key can be locked, no member can join, and writes to a partitioned map may wait. The name
+     * of a work queue, barrier or key space is free at once.
      *
-     * <p>All this needs feature level 8. A client is notified for at most 16,384 primitives that it
-     * holds, and 256 co-located ones. It keeps any others until it releases them.
+     * <p>All this needs feature level 8. A client gets deletion notices for at most 16,384 primitives
+     * that it holds, and for at most 256 co-located primitives. Beyond these limits it gets no notice,
+     * and keeps its hold until it releases the grant.
      *
      * @param options <code>timeout</code>
      */
@@ -1329,8 +1349,8 @@ public class Primitives {
         }
 
         /**
-         * Whether a primitive of this name exists, whatever its type. A primitive counts until its deletion
-         * is complete.
+         * Whether a primitive of this name exists, whatever its type. A primitive that is being deleted still
+         * exists until the deletion is complete.
          *
          * @param options <code>namespace</code> (String), <code>timeout</code>
          */
@@ -1339,8 +1359,9 @@ public class Primitives {
         }
 
         /**
-         * Deletes all primitives of a namespace, each as by its <code>delete()</code>, and returns how many.
-         * The default namespace is <code>""</code>. Quotas of the namespace, and rights for it, stay.
+         * Deletes all primitives of a namespace, each as by its <code>delete()</code>, and returns how many
+         * it deleted. The default namespace is <code>""</code>. The namespace's quotas and access rights are
+         * kept.
          *
          * <p>The deletion is not atomic. If the call is cancelled or fails, call it again to delete the rest.
          * Primitives that programs create meanwhile may stay, and so do those that the user may not read.
@@ -1350,18 +1371,20 @@ public class Primitives {
          *
          * <p>Deleting a held primitive, here or by its <code>delete()</code>, notifies its holders within
          * half a second. A holder gives up its hold when it releases its grant, and at the latest when its
-         * lease has no time left. A caller that deletes what it has acquired itself gives up its hold by
-         * deleting, even if it has passed the grant on. Waiting calls keep waiting, in a new order. They
-         * create the name again with its initial settings, so a semaphore forgets a <code>resize</code>.
+         * lease has no time left. If the deleting caller has acquired the primitive itself, the deletion
+         * releases that hold, even if the caller has passed the grant on. Waiting calls keep waiting, but
+         * their order may change. They create the primitive again with its initial settings, so a semaphore
+         * loses the effect of a <code>resize</code>.
          *
-         * <p>Until the holders of a lock, semaphore or election have let go, <code>tryAcquire</code> gets
-         * nothing, <code>resize</code> fails with <code>OverloadedException</code>, and calls with other
-         * settings or of another type wait. Until those of a map or group have, no key can be locked, no
-         * member joins, and writes to a partitioned map may wait. The name of a work queue, barrier or key
-         * space is free at once.
+         * <p>Until the holders of a lock, semaphore or election have released it, <code>tryAcquire</code>
+         * returns nothing, <code>resize</code> fails with <code>OverloadedException</code>, and calls with
+         * other settings or of another type wait. Until the holders of a map or group have released their
+         * holds, no key can be locked, no member can join, and writes to a partitioned map may wait. The name
+         * of a work queue, barrier or key space is free at once.
          *
-         * <p>All this needs feature level 8. A client is notified for at most 16,384 primitives that it
-         * holds, and 256 co-located ones. It keeps any others until it releases them.
+         * <p>All this needs feature level 8. A client gets deletion notices for at most 16,384 primitives
+         * that it holds, and for at most 256 co-located primitives. Beyond these limits it gets no notice,
+         * and keeps its hold until it releases the grant.
          *
          * @param options <code>timeout</code>
          */
@@ -1398,8 +1421,8 @@ public class Primitives {
         }
 
         /**
-         * Whether a primitive of this name exists, whatever its type. A primitive counts until its deletion
-         * is complete.
+         * Whether a primitive of this name exists, whatever its type. A primitive that is being deleted still
+         * exists until the deletion is complete.
          *
          * @param options <code>namespace</code> (String), <code>timeout</code>
          */
@@ -1411,8 +1434,9 @@ public class Primitives {
         }
 
         /**
-         * Deletes all primitives of a namespace, each as by its <code>delete()</code>, and returns how many.
-         * The default namespace is <code>""</code>. Quotas of the namespace, and rights for it, stay.
+         * Deletes all primitives of a namespace, each as by its <code>delete()</code>, and returns how many
+         * it deleted. The default namespace is <code>""</code>. The namespace's quotas and access rights are
+         * kept.
          *
          * <p>The deletion is not atomic. If the call is cancelled or fails, call it again to delete the rest.
          * Primitives that programs create meanwhile may stay, and so do those that the user may not read.
@@ -1422,18 +1446,20 @@ public class Primitives {
          *
          * <p>Deleting a held primitive, here or by its <code>delete()</code>, notifies its holders within
          * half a second. A holder gives up its hold when it releases its grant, and at the latest when its
-         * lease has no time left. A caller that deletes what it has acquired itself gives up its hold by
-         * deleting, even if it has passed the grant on. Waiting calls keep waiting, in a new order. They
-         * create the name again with its initial settings, so a semaphore forgets a <code>resize</code>.
+         * lease has no time left. If the deleting caller has acquired the primitive itself, the deletion
+         * releases that hold, even if the caller has passed the grant on. Waiting calls keep waiting, but
+         * their order may change. They create the primitive again with its initial settings, so a semaphore
+         * loses the effect of a <code>resize</code>.
          *
-         * <p>Until the holders of a lock, semaphore or election have let go, <code>tryAcquire</code> gets
-         * nothing, <code>resize</code> fails with <code>OverloadedException</code>, and calls with other
-         * settings or of another type wait. Until those of a map or group have, no key can be locked, no
-         * member joins, and writes to a partitioned map may wait. The name of a work queue, barrier or key
-         * space is free at once.
+         * <p>Until the holders of a lock, semaphore or election have released it, <code>tryAcquire</code>
+         * returns nothing, <code>resize</code> fails with <code>OverloadedException</code>, and calls with
+         * other settings or of another type wait. Until the holders of a map or group have released their
+         * holds, no key can be locked, no member can join, and writes to a partitioned map may wait. The name
+         * of a work queue, barrier or key space is free at once.
          *
-         * <p>All this needs feature level 8. A client is notified for at most 16,384 primitives that it
-         * holds, and 256 co-located ones. It keeps any others until it releases them.
+         * <p>All this needs feature level 8. A client gets deletion notices for at most 16,384 primitives
+         * that it holds, and for at most 256 co-located primitives. Beyond these limits it gets no notice,
+         * and keeps its hold until it releases the grant.
          *
          * @param options <code>timeout</code>
          */

@@ -26,9 +26,9 @@ public final class ReadGrant extends Held {
     /**
      * Asks the cluster whether the grant is still held. Returns false if it is lost or released.
      *
-     * <p>Use it as a step of a transaction: the other steps then take effect only while it is held,
-     * however long the program was paused. Checking first and writing afterwards leaves a gap. Needs
-     * feature level 13.
+     * <p>Use this method as a step of a transaction. The other steps then take effect only while the
+     * grant is held, however long the program was paused. A separate check before a write is not safe,
+     * because the grant may be lost in between. Needs feature level 13.
      *
      * @param options <code>timeout</code>
      */
@@ -63,9 +63,9 @@ public final class ReadGrant extends Held {
         /**
          * Asks the cluster whether the grant is still held. Returns false if it is lost or released.
          *
-         * <p>Use it as a step of a transaction: the other steps then take effect only while it is held,
-         * however long the program was paused. Checking first and writing afterwards leaves a gap. Needs
-         * feature level 13.
+         * <p>Use this method as a step of a transaction. The other steps then take effect only while the
+         * grant is held, however long the program was paused. A separate check before a write is not safe,
+         * because the grant may be lost in between. Needs feature level 13.
          *
          * @param options <code>timeout</code>
          */
@@ -101,9 +101,9 @@ public final class ReadGrant extends Held {
         /**
          * Asks the cluster whether the grant is still held. Returns false if it is lost or released.
          *
-         * <p>Use it as a step of a transaction: the other steps then take effect only while it is held,
-         * however long the program was paused. Checking first and writing afterwards leaves a gap. Needs
-         * feature level 13.
+         * <p>Use this method as a step of a transaction. The other steps then take effect only while the
+         * grant is held, however long the program was paused. A separate check before a write is not safe,
+         * because the grant may be lost in between. Needs feature level 13.
          *
          * @param options <code>timeout</code>
          */

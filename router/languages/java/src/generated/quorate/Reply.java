@@ -6,7 +6,7 @@ package quorate;
  *
  * @param id The id of the member that acknowledged it.
  *
- * @param value The member's reply, null unless it gave one.
+ * @param value The member's reply, or nothing if the member gave no reply.
  */
 public record Reply<K, V>(
     K id,

@@ -5,7 +5,8 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 
 /**
- * This client's part in a round, from <code>enter</code> until it leaves or loses its lease.
+ * This client's membership in one round of a barrier. It lasts from <code>enter</code> until the
+ * client leaves the round or loses its lease.
  */
 public final class Round extends Held {
     private final Fields fields;

@@ -24,8 +24,8 @@ public final class SortedMapKeyLock {
     }
 
     /**
-     * Returns how many calls wait for the lock. Calls of a client that is gone count until its session
-     * ends.
+     * Returns the number of calls that are waiting for the lock. The calls of a disconnected client are
+     * counted until its session ends.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -79,8 +79,8 @@ public final class SortedMapKeyLock {
         }
 
         /**
-         * Returns how many calls wait for the lock. Calls of a client that is gone count until its session
-         * ends.
+         * Returns the number of calls that are waiting for the lock. The calls of a disconnected client are
+         * counted until its session ends.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -138,8 +138,8 @@ public final class SortedMapKeyLock {
         }
 
         /**
-         * Returns how many calls wait for the lock. Calls of a client that is gone count until its session
-         * ends.
+         * Returns the number of calls that are waiting for the lock. The calls of a disconnected client are
+         * counted until its session ends.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */

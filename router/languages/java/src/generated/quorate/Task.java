@@ -6,12 +6,13 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 
 /**
- * A task that this worker has until it finishes it or loses its lease.
+ * A task that is assigned to this worker. The worker keeps it until it finishes the task or loses its
+ * lease.
  *
- * <p>If the call that took the task had to wait, the client assumes that the answer took at most a
- * tenth of the timeout. After <code>extend</code> it assumes nothing. If the task is removed or its
- * queue cleared, no other worker gets it, and this one finds out when it finishes or extends the
- * task.
+ * <p>If the call that took the task had to wait, the client does not know exactly when the timeout
+ * began. It assumes that the answer took at most a tenth of the timeout to arrive. After
+ * <code>extend</code>, no such estimate is needed. If the task is removed or its queue is cleared, no
+ * other worker gets the task. This worker learns of the removal when it finishes or extends the task.
  */
 public final class Task<V> extends Held {
     private final Codec<V> v;
@@ -70,8 +71,8 @@ public final class Task<V> extends Held {
     }
 
     /**
-     * Ends this attempt. The task is tried again after <code>retryIn</code> seconds. It becomes a dead
-     * letter if that is <code>Quorate.FOREVER</code>, or if it has no attempts left. Returns false if the
+     * Ends this attempt. The task is tried again after <code>retryIn</code> seconds. The task becomes a
+     * dead letter if <code>retryIn</code> is absent, or if it has no attempts left. Returns false if the
      * worker does not have it any more.
      *
      * <p>By default the first ten retries are immediate. Later ones wait 2 s, 4 s and so on up to a
@@ -132,8 +133,8 @@ public final class Task<V> extends Held {
         }
 
         /**
-         * Ends this attempt. The task is tried again after <code>retryIn</code> seconds. It becomes a dead
-         * letter if that is <code>Quorate.FOREVER</code>, or if it has no attempts left. Returns false if the
+         * Ends this attempt. The task is tried again after <code>retryIn</code> seconds. The task becomes a
+         * dead letter if <code>retryIn</code> is absent, or if it has no attempts left. Returns false if the
          * worker does not have it any more.
          *
          * <p>By default the first ten retries are immediate. Later ones wait 2 s, 4 s and so on up to a
@@ -197,8 +198,8 @@ public final class Task<V> extends Held {
         }
 
         /**
-         * Ends this attempt. The task is tried again after <code>retryIn</code> seconds. It becomes a dead
-         * letter if that is <code>Quorate.FOREVER</code>, or if it has no attempts left. Returns false if the
+         * Ends this attempt. The task is tried again after <code>retryIn</code> seconds. The task becomes a
+         * dead letter if <code>retryIn</code> is absent, or if it has no attempts left. Returns false if the
          * worker does not have it any more.
          *
          * <p>By default the first ten retries are immediate. Later ones wait 2 s, 4 s and so on up to a

@@ -5,7 +5,7 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 
 /**
- * The leadership of this client, until it resigns, loses its lease or is deposed.
+ * This client's term as the leader. It lasts until the client resigns, loses its lease or is deposed.
  */
 public final class Term extends Held {
     private final Fields fields;
@@ -42,9 +42,9 @@ public final class Term extends Held {
     /**
      * Asks the cluster whether the grant is still held. Returns false if it is lost or released.
      *
-     * <p>Use it as a step of a transaction: the other steps then take effect only while it is held,
-     * however long the program was paused. Checking first and writing afterwards leaves a gap. Needs
-     * feature level 13.
+     * <p>Use this method as a step of a transaction. The other steps then take effect only while the
+     * grant is held, however long the program was paused. A separate check before a write is not safe,
+     * because the grant may be lost in between. Needs feature level 13.
      *
      * @param options <code>timeout</code>
      */
@@ -88,9 +88,9 @@ public final class Term extends Held {
         /**
          * Asks the cluster whether the grant is still held. Returns false if it is lost or released.
          *
-         * <p>Use it as a step of a transaction: the other steps then take effect only while it is held,
-         * however long the program was paused. Checking first and writing afterwards leaves a gap. Needs
-         * feature level 13.
+         * <p>Use this method as a step of a transaction. The other steps then take effect only while the
+         * grant is held, however long the program was paused. A separate check before a write is not safe,
+         * because the grant may be lost in between. Needs feature level 13.
          *
          * @param options <code>timeout</code>
          */
@@ -139,9 +139,9 @@ public final class Term extends Held {
         /**
          * Asks the cluster whether the grant is still held. Returns false if it is lost or released.
          *
-         * <p>Use it as a step of a transaction: the other steps then take effect only while it is held,
-         * however long the program was paused. Checking first and writing afterwards leaves a gap. Needs
-         * feature level 13.
+         * <p>Use this method as a step of a transaction. The other steps then take effect only while the
+         * grant is held, however long the program was paused. A separate check before a write is not safe,
+         * because the grant may be lost in between. Needs feature level 13.
          *
          * @param options <code>timeout</code>
          */

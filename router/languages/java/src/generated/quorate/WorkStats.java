@@ -4,7 +4,7 @@ package quorate;
 /**
  * The numbers of tasks in a work queue by state, and of workers.
  *
- * @param waiting Workers that wait for a task.
+ * @param waiting The number of workers that are waiting for a task.
  *
  * @param submitted The number of tasks submitted since the queue was created.
  *

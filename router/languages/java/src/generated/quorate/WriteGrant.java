@@ -24,8 +24,8 @@ public final class WriteGrant extends Held {
     }
 
     /**
-     * Keeps the lock for reading only, so that other readers get it, too. No writer gets it in between.
-     * Returns false if it was already lost or released.
+     * Turns this write grant into a read grant, so that other readers can acquire the lock too. No writer
+     * can acquire it in between. Returns false if the lock was already lost or released.
      *
      * <p>The token stays the same, and <code>check</code> still passes. If the call is cancelled, the
      * downgrade continues in the background.
@@ -39,9 +39,9 @@ public final class WriteGrant extends Held {
     /**
      * Asks the cluster whether the grant is still held. Returns false if it is lost or released.
      *
-     * <p>Use it as a step of a transaction: the other steps then take effect only while it is held,
-     * however long the program was paused. Checking first and writing afterwards leaves a gap. Needs
-     * feature level 13.
+     * <p>Use this method as a step of a transaction. The other steps then take effect only while the
+     * grant is held, however long the program was paused. A separate check before a write is not safe,
+     * because the grant may be lost in between. Needs feature level 13.
      *
      * @param options <code>timeout</code>
      */
@@ -74,8 +74,8 @@ public final class WriteGrant extends Held {
         private Async() {}
 
         /**
-         * Keeps the lock for reading only, so that other readers get it, too. No writer gets it in between.
-         * Returns false if it was already lost or released.
+         * Turns this write grant into a read grant, so that other readers can acquire the lock too. No writer
+         * can acquire it in between. Returns false if the lock was already lost or released.
          *
          * <p>The token stays the same, and <code>check</code> still passes. If the call is cancelled, the
          * downgrade continues in the background.
@@ -89,9 +89,9 @@ public final class WriteGrant extends Held {
         /**
          * Asks the cluster whether the grant is still held. Returns false if it is lost or released.
          *
-         * <p>Use it as a step of a transaction: the other steps then take effect only while it is held,
-         * however long the program was paused. Checking first and writing afterwards leaves a gap. Needs
-         * feature level 13.
+         * <p>Use this method as a step of a transaction. The other steps then take effect only while the
+         * grant is held, however long the program was paused. A separate check before a write is not safe,
+         * because the grant may be lost in between. Needs feature level 13.
          *
          * @param options <code>timeout</code>
          */
@@ -125,8 +125,8 @@ public final class WriteGrant extends Held {
         private Steps() {}
 
         /**
-         * Keeps the lock for reading only, so that other readers get it, too. No writer gets it in between.
-         * Returns false if it was already lost or released.
+         * Turns this write grant into a read grant, so that other readers can acquire the lock too. No writer
+         * can acquire it in between. Returns false if the lock was already lost or released.
          *
          * <p>The token stays the same, and <code>check</code> still passes. If the call is cancelled, the
          * downgrade continues in the background.
@@ -142,9 +142,9 @@ public final class WriteGrant extends Held {
         /**
          * Asks the cluster whether the grant is still held. Returns false if it is lost or released.
          *
-         * <p>Use it as a step of a transaction: the other steps then take effect only while it is held,
-         * however long the program was paused. Checking first and writing afterwards leaves a gap. Needs
-         * feature level 13.
+         * <p>Use this method as a step of a transaction. The other steps then take effect only while the
+         * grant is held, however long the program was paused. A separate check before a write is not safe,
+         * because the grant may be lost in between. Needs feature level 13.
          *
          * @param options <code>timeout</code>
          */
