@@ -135,8 +135,8 @@ def test_a_grpc_program_is_sent_elsewhere_only_if_it_needs_a_leader_behind_the_c
     with Api(api, secret="") as near, Api(api, secret="") as far:
         held = [one.open().call("Lock.Acquire", groups[at]).held for one, at in ((near, 1), (far, 2))]
         cut.update(("n1", "n2"))
-        assert "no leader of group 2" in wait_until(lambda: far.ping(held[1]).unavailable_reason)
-        assert not near.ping(held[0]).unavailable_reason
+        assert "no leader of group 2" in wait_until(lambda: far.ping(held[1]).trouble)
+        assert not near.ping(held[0]).trouble
 
 
 def group_of(client, name):

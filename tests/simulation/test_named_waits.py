@@ -57,7 +57,7 @@ async def kill(hosts: Hosts, *names: str) -> None:
 def test_no_command_takes_a_client_that_waits_in_silence(folder: str) -> None:
     package = import_module(f"quorate.ops.commands.{folder}")
     for found in iter_modules(package.__path__, f"{package.__name__}."):
-        for name in ("reading", "changing", "waiting"):
+        for name in ("connect_to_read", "connect_to_write", "waiting"):
             assert getattr(import_module(found.name), name, None) is not getattr(common, name), found.name
 
 

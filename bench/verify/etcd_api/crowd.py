@@ -88,7 +88,7 @@ def calls_at_once(scene: Scene) -> Observations:
     yield "values", digest([[entry.value for entry in get.answer().kvs] for get in gets])
     key = scene.key(count)
     claims = [scene.begin("Txn", compare=[{"key": key}], success=[step("put", key=key)]) for _ in range(20)]
-    yield "one claim wins", _tally(claim.answer().on_success for claim in claims)
+    yield "one claim wins", _tally(claim.answer().succeeded for claim in claims)
     removals = [scene.begin("DeleteRange", **scene.all) for _ in range(10)]
     yield "one removal gets all", _tally(scene.outcome(removal) for removal in removals)
 

@@ -60,7 +60,7 @@ def test_each_option_reaches_the_node() -> None:
     source = inspect.getsource(config)
     for name, option in DECLARED_OPTIONS.items():
         if not option.sets:
-            is_read = re.search(rf'options\.({name}\b|parsed\("{name}"\))', source)
+            is_read = re.search(rf'options\.({name}\b|parse_option\("{name}"\))', source)
             assert is_read, f"{name} has no effect: give it `sets`, or read it in ops/nodes/config.py"
             continue
         target, _, field = option.sets.partition(".")

@@ -150,7 +150,7 @@ async def test_a_negative_revision_refuses_only_a_transaction_that_reads_it(
         with pytest.raises(Failure, match=text):
             await transact(port, *steps, failure=failure)
     assert (await read(port, revision=revision)).count == 1
-    assert (await transact(port, PUT, failure=[negative])).on_success
+    assert (await transact(port, PUT, failure=[negative])).succeeded
 
 
 async def test_a_negative_revision_cannot_be_compacted_and_has_no_keys_to_hash(port: SpacePort) -> None:
