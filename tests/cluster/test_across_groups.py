@@ -204,9 +204,19 @@ async def test_an_abandoned_reservation_delays_only_its_key_until_the_nodes_end_
 async def test_a_renewal_goes_before_the_expiry_that_has_waited_for_the_same_reservation(client):
     entries = client.map("entries", pinned=True)
     while await entries.get("k", read=quorate.SEQUENTIAL) is None:  # On a slow host it may expire too soon.
-        await entries.put("k", 1, ttl=2)  # Less than the reservation's deadline.
+        await entries.put("k", 1, ttl=0.5)  # Less than the reservation's deadline.
         await abandon_a_put(client, entries)
-    assert await entries.set_ttl("k", GUARD_S)
+
+    async def check_that_it_keeps_its_place():
+        while True:
+            assert "reserved" not in client.driver.describe_wait_reason()
+            await trio.sleep(0.05)
+
+    await trio.sleep(0.5)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(check_that_it_keeps_its_place)
+        assert await entries.set_ttl("k", GUARD_S)
+        nursery.cancel_scope.cancel()
 
 
 @pytest.mark.slow
