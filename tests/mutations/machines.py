@@ -330,6 +330,7 @@ def _condition_not_looked_at(patch: Patch) -> None:
         return answer
 
     swap(patch, mapops, "_compare_and_set", rash)
+    patch.setattr(mapops._COMMANDS[mapops.Op.COMPARE_AND_SET], "run", rash)
 
 
 @mutation(
