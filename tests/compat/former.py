@@ -1,7 +1,7 @@
 """The former releases with which today's must work, from archives in ``tests/fixtures/releases``.
 
-After a release, add it for the next one, from a clone that has its commit, and put it last into
-:data:`LEVELS`::
+After a release, put its commit last into :data:`LEVELS` and :data:`VERSIONS`. Then add its archive, from a
+clone that has the commit::
 
     .venv/bin/python -m tests.compat.former COMMIT
 """
@@ -43,10 +43,15 @@ ON_DATABASE: Final = "e0cc8e42"
 PACKAGES: Final = ("quorate", "ops", "shards", "router", "raftgroup", "primitives")
 
 
+def get_name(commit: str) -> str:
+    """Returns the version of a release, or its commit if it has no version number."""
+    return next((version for version, released in VERSIONS.items() if released == commit), commit)
+
+
 def take_former_release(directory: Path, release: str = RELEASES[0]) -> Path:
     """Puts the packages of a release into ``directory``, and returns it for PYTHONPATH."""
     directory.mkdir(exist_ok=True)
-    unpack(ARCHIVES / f"{release}.tar.xz", directory)
+    unpack(ARCHIVES / f"{get_name(release)}.tar.xz", directory)
     program = directory / "quorate" / "__main__.py"
     if not program.exists():  # Otherwise `python -m quorate` would find today's.
         program.write_text("from ops.main import main\n\nmain()\n")
@@ -58,7 +63,7 @@ def add_release(commit: str) -> Path:
     plain = subprocess.run(
         ["git", "-C", str(ROOT), "archive", commit, *PACKAGES], capture_output=True, check=True
     ).stdout
-    path = ARCHIVES / f"{commit}.tar.xz"
+    path = ARCHIVES / f"{get_name(commit)}.tar.xz"
     with tarfile.open(fileobj=BytesIO(plain)) as source, tarfile.open(path, "w:xz", preset=9) as archive:
         for member in source:
             archive.addfile(member, source.extractfile(member) if member.isfile() else None)

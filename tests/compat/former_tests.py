@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Final
 
 import quorate
-from tests.compat.former import PACKAGES, ROOT
+from tests.compat.former import PACKAGES, ROOT, get_name
 
 CONTENTS: Final = (
     "README.md",
@@ -58,7 +58,7 @@ _LEFT_OUT_MODULE: Final = re.compile(rf"tests\.(?:{'|'.join(LEFT_OUT)})(?:\.\w+)
 
 
 def archive_of(release: str) -> Path:
-    return ROOT / "tests" / "fixtures" / f"tests_{release}.tar.xz"
+    return ROOT / "tests" / "fixtures" / f"tests_{get_name(release)}.tar.xz"
 
 
 def is_test_file(path: str) -> bool:
