@@ -369,7 +369,7 @@ def _to_stored(value: Any, path: Path, form: _Form) -> Any:
     if isinstance(value, (list, tuple, ItemsView, KeysView, ValuesView)):
         return [_to_stored(part, (*path, index), form) for index, part in enumerate(value)]
     if isinstance(value, (set, frozenset)):
-        # Sort by this form, so that equal elements get the same sort key.
+        # Compute the sort keys with all dicts sorted, so that equal elements get the same sort key.
         sort_form = _Form(form.is_normal, is_sorted=True)
         parts = sorted(
             enumerate(value), key=lambda item: _set_sort_key(_to_stored(item[1], (*path, item[0]), sort_form))

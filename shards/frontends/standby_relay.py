@@ -166,8 +166,10 @@ class StandbyPorts(SystemNetwork):
         self._relayed: Final = RelayedConnections(1 << 20 if files == resource.RLIM_INFINITY else files // 4)
         self._last_warnings: Final[dict[str, str]] = {}
         self._lowest_heads: Final[dict[bytes, int]] = {}
-        """For each cluster id: the lowest position of the journal's head that this standby has seen. A
-        process that reports a later record is alive, and uses this database."""
+        """For each cluster id: the lowest sequence number that this standby has seen at the journal's head.
+        That is not always the first one seen, because a database failover can move the head back. If the
+        active process reports a higher sequence number, it has written since then. So it is alive, and uses
+        this database."""
 
     async def listen(self, host: str, port: int) -> Listeners:
         return self._listeners.pop((host, port), None) or await super().listen(host, port)

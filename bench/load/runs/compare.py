@@ -86,7 +86,8 @@ class Unmatched:
     subject: str
     shape: Shape
     side: str
-    """The side that measured them: ``old``, ``new``, or the name of a system."""
+    """The side of the comparison that measured the metrics in ``figures``: ``old``, ``new``, or the name of a
+    system."""
     figures: tuple[str, ...]
 
 

@@ -122,7 +122,7 @@ class Supply:
             other_groups = [group for group in groups if group != shard_map.group(slot)]
             client.admin("slot-move", dice.choice(other_groups), slot, slot)
 
-    # --- The account ----------------------------------------------------------------------------------
+    # --- The final check ------------------------------------------------------------------------------
 
     def _check(self) -> None:
         """Raises HistoryViolation if something is lost, duplicated, or still held."""

@@ -166,8 +166,9 @@ class SlotLease:
         self.clock.watchers.discard(watcher)
 
     def follow(self, clock: LeaseClock) -> None:
-        """Switches the slot to ``clock``, its lease in the group to which it has moved. The slot's grants and
-        watchers are transferred to that lease."""
+        """Switches to another lease after the slot has moved. ``clock`` is the :class:`LeaseClock` that
+        tracks the lease in the slot's new group. The slot's count of grants and its watchers move from the
+        previous clock to ``clock``."""
         previous, self.clock = self.clock, clock
         previous.hold_count -= self._hold_count
         clock.hold_count += self._hold_count

@@ -216,7 +216,8 @@ class PendingRequests:
         self._send(origin, Code.BAD_REQUEST, text, b"")
 
     def on_record_answer(self, request: PendingRequest, answer: bytes) -> None:
-        """Replies to a pending request, given the group's ``answer`` to the last record that it proposed."""
+        """Replies to ``request``. ``answer`` is the group's answer to the last record that was proposed for
+        the request."""
         origin = request.origin
         if answer[0] == Code.OK:
             self._send(origin, Code.OK, "", request.value or encode_value(True))

@@ -8,9 +8,10 @@ The window grows while the round trip from MARK to RECEIPT is shorter than a tar
 round trip is longer, as in FAST TCP. The window never exceeds the bytes that the peer has acknowledged within
 the last target interval, plus a minimum. So an idle connection starts with a small window again.
 
-Receipts wait behind the data of the other direction, so if the two ends had different targets, the end with
-the longer target would starve the other end. Each RECEIPT therefore carries the shortest round-trip time, and
-both ends use the same value.
+Both ends of a connection need the same target. Receipts wait behind the data of the other direction, so an
+end with a longer target would fill the buffers, delay the other end's receipts, and starve that end. Each
+RECEIPT therefore carries the shortest round-trip time that its sender has measured, and both ends compute the
+target from the lower of their two measurements.
 """
 
 from __future__ import annotations

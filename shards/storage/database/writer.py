@@ -113,8 +113,10 @@ class Writer:
                 "then restart this process"
             )
         if state.timeline == self.timeline and head.seq < self.acknowledged.seq:
-            # Two replicas of one server get the same timeline when each is promoted. If this writer continued
-            # on both, a standby would take over on the server that this writer has left.
+            # This server may be a second primary: if two replicas of one server are both promoted, they get
+            # the same timeline. This writer has already written to the other primary. If it continued here,
+            # the other journal would look complete but abandoned, and a standby would take over there. Two
+            # processes would then be active. So refuse this server, and search for the other one.
             self._journal.seek(self.timeline)
             raise JournalError(
                 f"the server lacks writes that were acknowledged on its timeline {self.timeline}, so it may "

@@ -216,9 +216,12 @@ class DatabaseCluster(Hosts[bytes, Any]):
         )
 
     def _restore_primary(self) -> None:
-        """Brings back a primary that has all acknowledged records. Running ``recover`` instead would keep the
-        checker from judging the whole run. A process that has seen a record which this primary lacks is
-        restarted with an empty ``--data`` directory."""
+        """Unblocks the journal by bringing back a primary that has all acknowledged records. A process that
+        has seen a record which this primary lacks is restarted with an empty ``--data`` directory.
+
+        An operator could also unblock the journal with ``quorate recover``. The simulation does not, because
+        that command accepts the loss of acknowledged writes, and the checker could then not judge the whole
+        run."""
         server, acknowledged = self.server, self._checks.acknowledged
         server.restore_primary((acknowledged and self._checks.history_of(acknowledged)) or server.rows)
         self.trace("world", f"the journal stays blocked: a primary with {server.head.seq} records returns")

@@ -199,10 +199,12 @@ def is_compacted(revision: int, oldest: int) -> bool:
 
 
 def transaction_of(request: Message, oldest: int = 0) -> EtcdTransaction:
-    """Converts a ``TxnRequest`` to a transaction. ``oldest`` is the revision of the last compaction. A range
-    may have a negative revision that etcd refuses (see :func:`is_compacted`). That revision is replaced by
-    the highest possible one, so that the cluster refuses the whole transaction if the step runs. Raises
-    Failure."""
+    """Converts a ``TxnRequest`` to a transaction. ``oldest`` is the revision of the last compaction. Raises
+    Failure.
+
+    In a transaction, etcd refuses to read a range at some negative revisions (see :func:`is_compacted`). Such
+    a range is converted to a read at ``INT_MAX``, the highest possible revision. The cluster then refuses the
+    whole transaction, but only if it runs the branch with that read."""
     return EtcdTransaction(
         tuple(map(check_of, request.compare)),
         tuple([_step_of(one, oldest) for one in request.success]),
