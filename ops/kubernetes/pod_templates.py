@@ -44,13 +44,15 @@ def pod_template(spec: Object, metadata: Object, pod: Object) -> Object:
             **pod,
             **{name: spec[name] for name in _COPIED_FIELDS if spec.get(name)},
             "securityContext": spec.get("podSecurityContext") or _POD_SECURITY,
-            "containers": [_container(spec, container) for container in pod["containers"]],
+            "containers": [_customize_container(spec, container) for container in pod["containers"]],
             "volumes": [*pod["volumes"], *spec.get("extraVolumes", ())],
         },
     }
 
 
-def _container(spec: Object, container: Object) -> Object:
+def _customize_container(spec: Object, container: Object) -> Object:
+    """Returns ``container`` with the extra environment variables, the extra volume mounts and the security
+    context from the cluster's ``spec``."""
     extra = spec.get("extraEnv", ())
     overridden_names = {variable["name"] for variable in extra}
     return {

@@ -110,7 +110,7 @@ class Overdue:
         if probe is None or (probe.request.done and now >= probe.sent + self.seconds / 2):
             with suppress(ClientClosed, Overloaded):  # The next poll tries again.
                 probe = _Probe(driver.core.catalog.probe(driver.begin(), slot), now)
-                driver.follow(probe.request, lambda _: None)
+                driver.set_callback(probe.request, lambda _: None)
         if probe is None:
             return False
         self._probes[group] = probe

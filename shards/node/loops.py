@@ -109,7 +109,7 @@ class TrioLoop(Loop):
                 with trio.CancelScope() as timer:
                     while True:
                         self._is_running = True
-                        self._poller.take()
+                        self._poller.run_callbacks()
                         wait_ms, held = step()
                         self._is_running = False
                         await self._sleep(timer, wait_ms, held)
@@ -138,7 +138,7 @@ class Blocker:
     def __init__(self, poller: SystemPoller) -> None:
         self.now: Final = time.monotonic
         self.sleep: Final = time.sleep  # Blocks on purpose: no input may end the pause between paced rounds.
-        self.take: Final = poller.take
+        self.run_callbacks: Final = poller.run_callbacks
         self._wakeup_poll: Final = select.poll()
         self._wakeup_poll.register(poller.wakeup_read_fd, select.POLLIN)
 
@@ -177,7 +177,7 @@ class GuestLoop(Loop):
                     if not blocker.wait_for_wake(wait_s) and now() < self._due:
                         return
                     wait_s = 0.0
-                blocker.take(0.0 if self._is_woken else wait_s)
+                blocker.run_callbacks(0.0 if self._is_woken else wait_s)
                 began = now()
                 if self._is_woken or self._callbacks or began >= self._due:
                     wait_ms, self._is_held = step()

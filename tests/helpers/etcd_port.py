@@ -177,7 +177,7 @@ class Stage:
 async def _poll(poller: SystemPoller) -> None:
     while True:
         await poller.wait()
-        poller.take()
+        poller.run_callbacks()
 
 
 @asynccontextmanager

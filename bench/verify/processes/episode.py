@@ -32,7 +32,8 @@ PROGRESS_SECONDS: Final = 30.0
 """How long the cluster may take to recover after the faults are healed. By then, writes must work everywhere,
 all nodes must be ready, and all replicas must be equal."""
 
-HASHES_SECONDS: Final = 25.0
+HASH_CHECK_TIMEOUT_S: Final = 25.0
+"""The timeout of one request that compares the hashes of the replicas' state."""
 EPISODE_SECONDS: Final = 900.0
 """The timeout of an episode. An episode that takes longer counts as hung."""
 
@@ -86,7 +87,7 @@ class Episode:
         # A node with damaged data is permanently lost, but it may notice the damage only when it is asked for
         # its hashes. That request and the next request then wait for the node in vain, so allow extra time.
         may_lose = any(kind.IS_LAST for kind in self._plan.faults)
-        seconds = PROGRESS_SECONDS + (2 * HASHES_SECONDS if may_lose else 0.0)
+        seconds = PROGRESS_SECONDS + (2 * HASH_CHECK_TIMEOUT_S if may_lose else 0.0)
         with trio.move_on_after(seconds) as scope:
             await self._wait_for_progress()
         if scope.cancelled_caught:
@@ -148,7 +149,7 @@ class Episode:
                 self._missing = f"writes: {answer['error']}"
                 await trio.sleep(0.2)
                 continue
-            answer = await self._clients.ask("hashes", HASHES_SECONDS)
+            answer = await self._clients.ask("hashes", HASH_CHECK_TIMEOUT_S)
             if answer.get("differing"):
                 raise ClusterFailed(f"replicas hold different state in groups {answer['differing']}")
             problems = self._find_unhealed(answer)

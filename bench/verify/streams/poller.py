@@ -54,7 +54,7 @@ class SimPoller:
         else:
             await self._park(at_door=True)
 
-    def take(self) -> None:
+    def run_callbacks(self) -> None:
         ready = [arrived for socket, arrived in self._watched.values() if socket.is_readable]
         if self._woken:
             self._woken = False

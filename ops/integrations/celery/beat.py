@@ -126,7 +126,7 @@ class Scheduler(AtMostOnceScheduler):
         self._is_ticking = True
         try:
             self._woken.clear()
-            self._woken.wait(max(0.0, min(self._work(), TICK_S, self.max_interval)))
+            self._woken.wait(max(0.0, min(self._lead_and_send_due(), TICK_S, self.max_interval)))
         finally:
             self._is_ticking = False
         return 0
@@ -144,7 +144,7 @@ class Scheduler(AtMostOnceScheduler):
         self._resign()
         super().close()
 
-    def _work(self) -> float:
+    def _lead_and_send_due(self) -> float:
         """Acquires the lock if needed, and sends the runs that are due. Returns the seconds until there is
         more to do."""
         if is_replaced(self._stored.client):

@@ -233,8 +233,10 @@ class LeaderBalancer:
             is_new = self._pass_number < self._misplaced_leaderships[group][1] + _NEW_LEADER_GRACE_PASSES
             if is_new or now_ms < self._backoff_until_ms(group) or preferred in self._disk.peer_shortages:
                 continue
-            uptime = None if now_ms < self._cut_until_ms.get(preferred, 0) else self._up_since.get(preferred)
-            if uptime is None or uptime[1] > settled_ms or self._sends_snapshot_to(preferred):
+            if now_ms < self._cut_until_ms.get(preferred, 0) or preferred not in self._up_since:
+                continue
+            _, up_since_ms = self._up_since[preferred]
+            if up_since_ms > settled_ms or self._sends_snapshot_to(preferred):
                 continue
             if driver.transfer(preferred):
                 self._count_transfer(now_ms, group)

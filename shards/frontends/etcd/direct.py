@@ -229,7 +229,7 @@ class DirectCalls:
 
     def _track(self, direct_call: _DirectCall, asked: Asked) -> None:
         direct_call.asked = asked
-        self._driver.follow(asked, direct_call.on_answer)
+        self._driver.set_callback(asked, direct_call.on_answer)
         direct_call.call.cancel = direct_call.cancel
         self._in_progress[direct_call] = None
         self.started_count += 1

@@ -13,7 +13,7 @@ from quorate.primitives.types.counter_map.handle import CounterMap
 from quorate.primitives.types.log.handle import Log
 from quorate.primitives.types.multimap.handle import Multimap
 from quorate.primitives.types.multimap.machine import (
-    SLICE_VALUES,
+    CLEANUP_VALUES_MAX,
     MultimapMachine,
     Op,
     QueryOp,
@@ -118,7 +118,7 @@ async def test_the_order_of_a_dicts_keys_does_not_matter(port: LocalPort) -> Non
 
 async def test_a_key_with_very_many_values_is_emptied_at_once_and_used_again(port: LocalPort) -> None:
     of = Multimap(port, "", "m", pinned=True)
-    count = SLICE_VALUES * 15
+    count = CLEANUP_VALUES_MAX * 15
     assert await of.put_many(("big", number) for number in range(count)) == count
     assert await of.put("bigger", 0)
     assert await of.get("big") == list(range(count))

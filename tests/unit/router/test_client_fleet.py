@@ -89,7 +89,7 @@ async def test_an_error_in_a_poll_ends_only_its_client(place):
             raise ZeroDivisionError
 
         if place == "reader":
-            driver.follow(driver.core.query(driver.clock(), broken.counter._ref, 1, [], b""), id)
+            driver.set_callback(driver.core.query(driver.clock(), broken.counter._ref, 1, [], b""), id)
             driver._poll()
         driver._poll = fail
         if place == "caller":

@@ -132,14 +132,14 @@ async def test_a_function_can_follow_a_call_in_place_of_a_task() -> None:
         told: list[Call] = []
         calls = [driver.core.command(driver.begin(), ref, CounterOp.ADD, [1]) for _ in range(3)]
         for call in calls:
-            driver.follow(call, told.append)
+            driver.set_callback(call, told.append)
         driver.give_up(calls[1])
         await until(lambda: len(told) == 2)
         driver.give_up(calls[0])
         assert told == [calls[0], calls[2]]
         assert all(call.error is None and call.answer is not None for call in told)
         last = driver.core.command(driver.begin(), ref, CounterOp.ADD, [1])
-        driver.follow(last, told.append)
+        driver.set_callback(last, told.append)
     assert told[2:] == [last]
     with pytest.raises(quorate.ClientClosed):
-        driver.follow(driver.core.command(0, ref, CounterOp.ADD, [1]), told.append)
+        driver.set_callback(driver.core.command(0, ref, CounterOp.ADD, [1]), told.append)

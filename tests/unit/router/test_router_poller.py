@@ -39,7 +39,7 @@ async def pair(poller: SystemPoller) -> AsyncIterator[tuple[SocketLink, SocketLi
 
 async def look(poller: SystemPoller) -> None:
     await trio.lowlevel.wait_readable(poller.fileno())
-    poller.take()
+    poller.run_callbacks()
     await trio.testing.wait_all_tasks_blocked()
 
 

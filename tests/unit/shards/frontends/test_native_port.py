@@ -173,7 +173,7 @@ async def _serving(
 async def _poll(poller: SystemPoller) -> None:
     while True:
         await poller.wait()
-        poller.take()
+        poller.run_callbacks()
 
 
 @pytest.fixture(params=["with the node's poller", "without"])

@@ -94,7 +94,7 @@ class Machine:
         assert self.is_held, "the loop ignores its sockets although no sync runs"
         return self.block(wait_s, "sync")
 
-    def take(self, wait_s):
+    def run_callbacks(self, wait_s):
         self.block(wait_s, "packet", "pass", "sync")
         while self.arrivals[0][0] <= self.time:
             _, kind = heapq.heappop(self.arrivals)

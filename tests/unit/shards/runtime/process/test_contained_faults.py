@@ -115,7 +115,7 @@ async def test_an_unexpected_error_of_a_link_goes_to_its_receiver(
         assert link.watch(lambda data: True, ended.append)
         transfer.fails = True
         act(link, far)
-        poller.take()
+        poller.run_callbacks()
         assert link.is_lost
         assert [type(error) for error in ended] == [TypeError]
         with pytest.raises(TypeError):

@@ -66,6 +66,6 @@ def test_a_poller_counts_each_sender_once():
             pipes.callback(os.close, writing)
             poller.watch(reading, lambda reading=reading: os.read(reading, 1))
             os.write(writing, data)
-        poller.take()
-        poller.take()
+        poller.run_callbacks()
+        poller.run_callbacks()
         assert [poller.count_senders(), poller.count_senders()] == [2, 0]
