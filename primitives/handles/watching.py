@@ -61,6 +61,9 @@ class Watch(Generic[V]):
     deleted; ``BadPosition`` for a position of another cluster or primitive; ``Unavailable`` if the answer to
     a call waited 10 seconds for events, and no reachable replica had them. Only one task may use a watch.
     That task may call the same client inside the loop.
+
+    If the primitive has just been created, a new watch may begin with a change that another client made
+    just before. To avoid that, start the watch at a ``position``.
     """
 
     __slots__ = (

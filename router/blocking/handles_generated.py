@@ -523,6 +523,9 @@ class Map(KeyedHandle[V], MapOf[V]):
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
     write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
     level of a read; the default is the handle's.
+
+    Remove an entry with ``session=True`` through the handle that put it. If another handle or client
+    removes it, this client keeps about 400 bytes for it.
     """
 
     @overload
@@ -673,6 +676,10 @@ class Map(KeyedHandle[V], MapOf[V]):
         Without ``ttl`` or ``session``, the entry keeps its expiry or session. Each call with ``ttl`` restarts
         the time to live. For a rate limit, add ``keep_lifetime``: then the time to live is set only by the
         call that creates the entry.
+
+        With ``session=True``, this call or :meth:`add_once` can be refused although it has counted: if the
+        client resends it after a failover, and a quota or a right changes meanwhile. So read the entry
+        before you retry.
         """
         return self._call(
             timeout, "increment", key, n, create=create, ttl=ttl, session=session,
@@ -790,6 +797,9 @@ class Map(KeyedHandle[V], MapOf[V]):
         If the client is closed or loses the right to read, the block and each read of ``entries`` raise the
         corresponding error. While the client's token is invalid, reads raise ``PermissionDenied``, but the
         block continues.
+
+        The copy can briefly show a part of one write, if the map has hundreds of partitions and the write
+        exceeds 512 MiB divided by their number. Use fewer partitions, or smaller writes.
         """
         return self._enter(timeout, "cached", prefix=prefix)
 
@@ -1551,6 +1561,9 @@ class List(Handle, Generic[V]):
         Each query searches 2,000 elements atomically, so an element that moves meanwhile may be missed.
         For a value that contains a dict with several keys, the client reads the elements itself, like
         :meth:`slice`.
+
+        So in a long list, this call and :meth:`remove` can miss an element while other clients remove
+        earlier ones. Hold a lock around changes, or use a sorted map.
         """
         return self._call(timeout, "index", value, start, read=read)
 
@@ -1757,6 +1770,9 @@ class WorkQueue(Handle, Generic[V]):
 
         Setting the same rate again does not reset the rate limiter, so every worker may call this method at
         startup.
+
+        The rate counts the tasks of a transaction across groups from their reservation, so a slow commit
+        can exceed it by one burst. To avoid that, take the tasks before the transaction.
         """
         return self._call(timeout, "set_limits", rate=rate, per=per, burst=burst, running=running)
 
@@ -1810,7 +1826,11 @@ class WorkQueue(Handle, Generic[V]):
     def dead_letters(
         self, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[TaskInfo[V]]:
-        """Iterates over the dead letters, the tasks that are no longer retried, like :meth:`tasks`."""
+        """Iterates over the dead letters, the tasks that are no longer retried, like :meth:`tasks`.
+
+        A dead letter's ``error`` is empty if its last attempt passed its ``limit``, or lost its worker.
+        Read the worker's log then.
+        """
         return self._iterate(timeout, "dead_letters", read=read)
 
     def watch(
@@ -2153,6 +2173,10 @@ class Multimap(Handle, Generic[V]):
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
     write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
     level of a read; the default is the handle's.
+
+    A key can still get two equal values: if the one in another form is not among its oldest 100, or if
+    both are put at once. Rewrite such a key with :meth:`replace_values`. As a step of a transaction across
+    groups, ``contains`` can miss a value that has just been put in another form, so use ``get`` there.
 
     <!-- runnable -->
     ```python
@@ -3102,6 +3126,10 @@ class Machine(Handle):
         UpgradeNeeded if the machine runs an older version than ``kind``, and ``kind`` is declared with
         ``version=``. With ``auto_upgrade``, the call upgrades the machine instead of raising, which needs
         the right to write.
+
+        A query may answer from an older version's rows if ``kind`` lacks ``version=``, or if it is the
+        first class with that keyword and the node does not have it yet. So deploy the nodes before the
+        clients.
         """
         return self._call(timeout, "ask", query, *arguments, read=read, auto_upgrade=auto_upgrade)
 
@@ -3961,6 +3989,17 @@ class Task(Held, Generic[V]):
     assumes that the answer took at most a tenth of the timeout to arrive. After :meth:`extend`, no such
     estimate is needed. If the task is removed or its queue is cleared, no other worker gets the task. This
     worker learns of the removal when it finishes or extends the task.
+
+    An error that looks like a shutdown uses no attempt, so its task can stop one worker after another.
+    Such errors are ``sys.exit(0)`` and your own subclasses of ``BaseException``. Before Python 3.13, so is
+    a helper's ``CancelledError``, once the block has caught the error of an ``asyncio.TaskGroup``. Catch
+    these errors inside the block.
+
+    If a transaction across groups took the task, and another of its groups delayed the answer by over a
+    tenth of the timeout, ``remaining()`` is too high. Call :meth:`extend` first; :meth:`complete` still
+    fails if another worker has the task. If a timeout cancels a transaction with the step
+    ``task.complete``, :attr:`lost` can be true although the transaction took effect. Read what it wrote to
+    find out.
     """
 
     @property

@@ -48,7 +48,11 @@ class Transacting(Remote):
         are not part of the transaction.
 
         ``timeout`` covers all runs, but does not interrupt the function's own code. With 0, the function runs
-        once. In all other respects, this method works like the async client's ``atomically``."""
+        once. In all other respects, this method works like the async client's ``atomically``.
+
+        If a signal's handler raises an ``Exception`` in the function's own code, in a run whose reads have
+        changed, the function still runs again. So pass ``timeout``, too. Python converts the function's
+        ``StopIteration`` to ``RuntimeError``, so give ``next`` a default."""
         if self._is_submitting:
             raise TypeError("atomically runs its function in the calling thread: call it directly")
         if isgeneratorfunction(function) or isasyncgenfunction(function):

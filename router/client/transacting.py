@@ -139,6 +139,15 @@ class Transacting:
         primitive: ``get_many``, up to 64 KiB of keys, and ``get`` of a multimap, up to about 4,000 values.
         If such a read is larger, no step takes effect. The same happens if a step is a key space's
         ``transact`` and examines more than 3,000 entries. Make such a call outside the transaction.
+
+        Across groups, reservations have four rare effects. A renewal such as ``extend`` or ``set_ttl`` can
+        come too late if it waits for a dead client's reservation, and meanwhile the leader changes or an
+        earlier write of its own client waits in that slot. So renew with at least 5 s left. If a session
+        ends while one of its entries is reserved, the transaction still sees that entry although the
+        session's others are gone, so fence with a lock. A step that reads over 256 KiB can miss an entry
+        whose session ends meanwhile, so read less at once. If a lock's name hashes to the same slot as
+        other data that two transactions use, they can wait for each other for about 3 s until one starts
+        again. Rename the lock then.
         """
         return await _import_transact_call()(self._get_port(), steps, across_groups=across_groups).run()
 

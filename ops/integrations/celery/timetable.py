@@ -190,6 +190,9 @@ class Timetable:
 
         A replaced entry keeps the time of its last run. So it runs at once if, by the new schedule, a run was
         due after that time. To make the entry wait for its next scheduled time, :meth:`remove` it first.
+
+        Beat counts a new schedule from the entry's last run, so a replaced entry may run at once. Make its
+        task safe to run early.
         """
         check_name(name)
         if isinstance(args, str | bytes):

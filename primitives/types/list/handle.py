@@ -157,6 +157,9 @@ class List(PinnedHandle[V]):
         Each query searches 2,000 elements atomically, so an element that moves meanwhile may be missed.
         For a value that contains a dict with several keys, the client reads the elements itself, like
         :meth:`slice`.
+
+        So in a long list, this call and :meth:`remove` can miss an element while other clients remove
+        earlier ones. Hold a lock around changes, or use a sorted map.
         """
         if check_int64(start, "start") < 0:
             raise ValueError(f"start is not negative, as {start} is")

@@ -141,6 +141,10 @@ class Multimap(WatchedHandle, Generic[V]):
     write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
     level of a read; the default is the handle's.
 
+    A key can still get two equal values: if the one in another form is not among its oldest 100, or if
+    both are put at once. Rewrite such a key with :meth:`replace_values`. As a step of a transaction across
+    groups, ``contains`` can miss a value that has just been put in another form, so use ``get`` there.
+
     <!-- runnable -->
     ```python
     import asyncio, quorate

@@ -128,6 +128,9 @@ func (c Config) Connect(ctx context.Context, url string) (*Client, error) {
 // Close ends all grants, releases them, and stops a proxy that the client has started. It waits a few seconds
 // at most; grants that it could not release expire. A lock with a delay cannot be acquired until that delay
 // has passed. Close always returns nil.
+//
+// If the program's node is frozen, its locks stay held until the session expires. So release grants before
+// you close the client.
 func (h *Client) Close() error {
 	h.link.close()
 	<-h.link.closed

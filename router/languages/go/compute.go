@@ -8,6 +8,9 @@ type Change[V any] = func(old V, found bool) (V, error)
 // Compute sets the entry to the value that change returns, and returns that value. If another client changes
 // the entry meanwhile, change is called again; the entry is set once. If change fails, nothing changes. The
 // options are those of [Map.Replace].
+//
+// Compute writes the whole value, and Go's maps have no order, so it sorts the keys of the value's dicts. To
+// keep their order, store a list of pairs, or declare the field as [Raw].
 func (h Map[K, V]) Compute(ctx context.Context, key K, change Change[V], options ...Option) (V, error) {
 	return computeEntry(ctx, h, key, change, options)
 }

@@ -215,6 +215,9 @@ func (h *HeldLocks) ReleaseContext(ctx context.Context) (bool, error) {
 // Every call waits for the cluster and fails with QuorateError if that fails. While the session lives, a
 // write takes effect exactly once, however often the client has to send it. Read sets the consistency level
 // of a read; the default is the handle's.
+//
+// Remove an entry with WithSession through the handle that put it. If another handle or client removes it,
+// this client keeps about 400 bytes for it.
 type Map[K comparable, V any] struct{ handle }
 
 // MapOf returns a [Map], without I/O.
@@ -482,6 +485,9 @@ func (h MapSteps[K, V]) Increment(key K, options ...Option) *Step[int64] {
 // Without WithTTL or WithSession, the entry keeps its expiry or session. Each call with WithTTL restarts the
 // time to live. For a rate limit, add WithKeepLifetime: then the time to live is set only by the call that
 // creates the entry.
+//
+// With WithSession, this call or AddOnce can be refused although it has counted: if the client resends it
+// after a failover, and a quota or a right changes meanwhile. So read the entry before you retry.
 //
 // Options: [WithN] (Default: 1), [WithCreate] (Default: true), [WithTTL] ([Forever]: never), [WithSession],
 // [WithKeepLifetime].
@@ -2315,6 +2321,9 @@ func (h ListSteps[V]) Index(value V, options ...Option) OptionalStep[int64] {
 // Each query searches 2,000 elements atomically, so an element that moves meanwhile may be missed. For a
 // value that contains a dict with several keys, the client reads the elements itself, like Slice.
 //
+// So in a long list, this call and Remove can miss an element while other clients remove earlier ones. Hold a
+// lock around changes, or use a sorted map.
+//
 // Options: [WithStart], [WithRead].
 func (h List[V]) Index(ctx context.Context, value V, options ...Option) (int64, bool, error) {
 	return h.Step().Index(value, options...).find(ctx)
@@ -2620,6 +2629,9 @@ func (h WorkQueueSteps[V]) SetLimits(options ...Option) *Step[struct{}] {
 // Setting the same rate again does not reset the rate limiter, so every worker may call this method at
 // startup.
 //
+// The rate counts the tasks of a transaction across groups from their reservation, so a slow commit can
+// exceed it by one burst. To avoid that, take the tasks before the transaction.
+//
 // Options: [WithRate], [WithPer] (Default: 1.0), [WithBurst], [WithRunning].
 func (h WorkQueue[V]) SetLimits(ctx context.Context, options ...Option) error {
 	return h.Step().SetLimits(options...).do(ctx)
@@ -2750,6 +2762,9 @@ func (h WorkQueue[V]) Tasks(ctx context.Context, options ...Option) iter.Seq2[Ta
 var methodWorkQueue_DeadLetters = method{path: "/quorate.v1.WorkQueueService/DeadLetters", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
 // DeadLetters iterates over the dead letters, the tasks that are no longer retried, like Tasks.
+//
+// A dead letter's WithError is empty if its last attempt passed its WithLimit, or lost its worker. Read the
+// worker's log then.
 //
 // Options: [WithRead].
 func (h WorkQueue[V]) DeadLetters(ctx context.Context, options ...Option) iter.Seq2[TaskInfo[V], error] {
@@ -3819,6 +3834,10 @@ func (h CounterMap[K]) Position(ctx context.Context) (Position, bool, error) {
 // Every call waits for the cluster and fails with QuorateError if that fails. While the session lives, a
 // write takes effect exactly once, however often the client has to send it. Read sets the consistency level
 // of a read; the default is the handle's.
+//
+// A key can still get two equal values: if the one in another form is not among its oldest 100, or if both
+// are put at once. Rewrite such a key with ReplaceValues. As a step of a transaction across groups, Contains
+// can miss a value that has just been put in another form, so use Get there.
 type Multimap[K comparable, V any] struct{ handle }
 
 // MultimapOf returns a [Multimap], without I/O.
@@ -4965,6 +4984,9 @@ func (h SortedMapSteps[K, V]) Increment(key K, options ...Option) *Step[int64] {
 // Without WithTTL or WithSession, the entry keeps its expiry or session. Each call with WithTTL restarts the
 // time to live. For a rate limit, add WithKeepLifetime: then the time to live is set only by the call that
 // creates the entry.
+//
+// With WithSession, this call or AddOnce can be refused although it has counted: if the client resends it
+// after a failover, and a quota or a right changes meanwhile. So read the entry before you retry.
 //
 // Options: [WithN] (Default: 1), [WithCreate] (Default: true), [WithTTL] ([Forever]: never), [WithSession],
 // [WithKeepLifetime].
@@ -6569,6 +6591,9 @@ func (h MachineSteps[K, V]) Ask(query string, arguments []V, options ...Option) 
 // [ErrUpgradeNeeded] if the machine runs an older version than WithKind, and WithKind is declared with
 // version=. With WithAutoUpgrade, the call upgrades the machine instead of raising, which needs the right to
 // write.
+//
+// A query may answer from an older version's rows if WithKind lacks version=, or if it is the first class
+// with that keyword and the node does not have it yet. So deploy the nodes before the clients.
 //
 // Options: [WithRead], [WithAutoUpgrade].
 func (h Machine[K, V]) Ask(ctx context.Context, query string, arguments []V, options ...Option) (V, error) {

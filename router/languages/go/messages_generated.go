@@ -779,6 +779,14 @@ func getListEvent[V any](m field, it *ListEvent[V]) {
 // assumes that the answer took at most a tenth of the timeout to arrive. After Extend, no such estimate is
 // needed. If the task is removed or its queue is cleared, no other worker gets the task. This worker learns
 // of the removal when it finishes or extends the task.
+//
+// An error that looks like a shutdown uses no attempt, so its task can stop one worker after another. Such
+// errors are sys.exit(0) and your own subclasses of BaseException.
+//
+// If a transaction across groups took the task, and another of its groups delayed the answer by over a tenth
+// of the timeout, remaining is too high. Call Extend first; Complete still fails if another worker has the
+// task. If a timeout cancels a transaction with the step task.Complete, lost can be true although the
+// transaction took effect. Read what it wrote to find out.
 type Task[V any] struct {
 	Lease
 

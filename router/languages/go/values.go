@@ -59,6 +59,8 @@ func Stale(age time.Duration) Option { return WithRead(ReadLevel{Stale: &age}) }
 //   - The zero time.Time, which is Python's datetime.min in UTC, is null. Other times keep their offset, but
 //     not their region.
 //   - The tag option string is ignored.
+//   - With omitempty or omitzero, Python reads its own default in place of 0, false or an empty text. Leave
+//     these options off shared fields.
 //
 // Marshal rejects a field of an interface type with methods, such as protobuf's oneof, a uint64 above
 // math.MaxInt64, a map with bool or float keys, and a zone whose offset is not whole minutes below a day.

@@ -54,6 +54,8 @@ runs COMMAND. If either process is killed, the other stops COMMAND.
   for passwords.
 - Without a terminal, COMMAND has its own process group, and the whole group gets the signals.
 - Under `nohup`, ignored signals stay ignored.
+- On macOS with a terminal, INT, QUIT and TSTP from `kill` are not passed on, since they look like keys such
+  as Ctrl-C, which reach COMMAND directly. Send TERM.
 - As process 1 of a container, `quorate` also reaps orphans.
 - Under systemd, set `KillMode=mixed`, or COMMAND gets every TERM twice.
 

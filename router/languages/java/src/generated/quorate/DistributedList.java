@@ -104,6 +104,9 @@ public final class DistributedList<V> {
      * For a value that contains a dict with several keys, the client reads the elements itself, like
      * <code>slice</code>.
      *
+     * <p>So in a long list, this call and <code>remove</code> can miss an element while other clients
+     * remove earlier ones. Hold a lock around changes, or use a sorted map.
+     *
      * @param options <code>start</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
      */
     public Optional<Long> index(V value, Option... options) {
@@ -291,6 +294,9 @@ public final class DistributedList<V> {
          * For a value that contains a dict with several keys, the client reads the elements itself, like
          * <code>slice</code>.
          *
+         * <p>So in a long list, this call and <code>remove</code> can miss an element while other clients
+         * remove earlier ones. Hold a lock around changes, or use a sorted map.
+         *
          * @param options <code>start</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
          */
         public CompletableFuture<Optional<Long>> index(V value, Option... options) {
@@ -464,6 +470,9 @@ public final class DistributedList<V> {
          * <p>Each query searches 2,000 elements atomically, so an element that moves meanwhile may be missed.
          * For a value that contains a dict with several keys, the client reads the elements itself, like
          * <code>slice</code>.
+         *
+         * <p>So in a long list, this call and <code>remove</code> can miss an element while other clients
+         * remove earlier ones. Hold a lock around changes, or use a sorted map.
          *
          * @param options <code>start</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
          */

@@ -45,6 +45,10 @@ public final class DistributedMachine<K, V> {
      * <code>kind</code> is declared with <code>version=</code>. With <code>autoUpgrade</code>, the call
      * upgrades the machine instead of raising, which needs the right to write.
      *
+     * <p>A query may answer from an older version's rows if <code>kind</code> lacks
+     * <code>version=</code>, or if it is the first class with that keyword and the node does not have it
+     * yet. So deploy the nodes before the clients.
+     *
      * @param options <code>read</code> (ReadLevel), <code>autoUpgrade</code> (Boolean),
      * <code>timeout</code>
      */
@@ -182,6 +186,10 @@ public final class DistributedMachine<K, V> {
          * <code>kind</code> is declared with <code>version=</code>. With <code>autoUpgrade</code>, the call
          * upgrades the machine instead of raising, which needs the right to write.
          *
+         * <p>A query may answer from an older version's rows if <code>kind</code> lacks
+         * <code>version=</code>, or if it is the first class with that keyword and the node does not have it
+         * yet. So deploy the nodes before the clients.
+         *
          * @param options <code>read</code> (ReadLevel), <code>autoUpgrade</code> (Boolean),
          * <code>timeout</code>
          */
@@ -295,6 +303,10 @@ public final class DistributedMachine<K, V> {
          * UpgradeNeededException if the machine runs an older version than <code>kind</code>, and
          * <code>kind</code> is declared with <code>version=</code>. With <code>autoUpgrade</code>, the call
          * upgrades the machine instead of raising, which needs the right to write.
+         *
+         * <p>A query may answer from an older version's rows if <code>kind</code> lacks
+         * <code>version=</code>, or if it is the first class with that keyword and the node does not have it
+         * yet. So deploy the nodes before the clients.
          *
          * @param options <code>read</code> (ReadLevel), <code>autoUpgrade</code> (Boolean),
          * <code>timeout</code>

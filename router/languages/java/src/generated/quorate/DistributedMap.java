@@ -50,6 +50,9 @@ import java.util.function.UnaryOperator;
  * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
  * the session lives, a write takes effect exactly once, however often the client has to send it.
  * <code>read</code> sets the consistency level of a read; the default is the handle's.
+ *
+ * <p>Remove an entry with <code>session=true</code> through the handle that put it. If another handle
+ * or client removes it, this client keeps about 400 bytes for it.
  */
 public final class DistributedMap<K, V> {
     private final Codec<K> k;
@@ -234,6 +237,10 @@ public final class DistributedMap<K, V> {
      * <p>Without <code>ttl</code> or <code>session</code>, the entry keeps its expiry or session. Each
      * call with <code>ttl</code> restarts the time to live. For a rate limit, add
      * <code>keepLifetime</code>: then the time to live is set only by the call that creates the entry.
+     *
+     * <p>With <code>session=true</code>, this call or <code>addOnce</code> can be refused although it has
+     * counted: if the client resends it after a failover, and a quota or a right changes meanwhile. So
+     * read the entry before you retry.
      *
      * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>ttl</code> (Duration),
      * <code>session</code> (Boolean), <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -614,6 +621,10 @@ public final class DistributedMap<K, V> {
          * call with <code>ttl</code> restarts the time to live. For a rate limit, add
          * <code>keepLifetime</code>: then the time to live is set only by the call that creates the entry.
          *
+         * <p>With <code>session=true</code>, this call or <code>addOnce</code> can be refused although it has
+         * counted: if the client resends it after a failover, and a quota or a right changes meanwhile. So
+         * read the entry before you retry.
+         *
          * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>ttl</code> (Duration),
          * <code>session</code> (Boolean), <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
@@ -979,6 +990,10 @@ public final class DistributedMap<K, V> {
          * <p>Without <code>ttl</code> or <code>session</code>, the entry keeps its expiry or session. Each
          * call with <code>ttl</code> restarts the time to live. For a rate limit, add
          * <code>keepLifetime</code>: then the time to live is set only by the call that creates the entry.
+         *
+         * <p>With <code>session=true</code>, this call or <code>addOnce</code> can be refused although it has
+         * counted: if the client resends it after a failover, and a quota or a right changes meanwhile. So
+         * read the entry before you retry.
          *
          * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>ttl</code> (Duration),
          * <code>session</code> (Boolean), <code>keepLifetime</code> (Boolean), <code>timeout</code>

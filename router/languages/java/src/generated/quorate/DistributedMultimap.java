@@ -26,6 +26,11 @@ import java.util.concurrent.CompletableFuture;
  * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
  * the session lives, a write takes effect exactly once, however often the client has to send it.
  * <code>read</code> sets the consistency level of a read; the default is the handle's.
+ *
+ * <p>A key can still get two equal values: if the one in another form is not among its oldest 100, or
+ * if both are put at once. Rewrite such a key with <code>replaceValues</code>. As a step of a
+ * transaction across groups, <code>contains</code> can miss a value that has just been put in another
+ * form, so use <code>get</code> there.
  */
 public final class DistributedMultimap<K, V> {
     private final Codec<K> k;

@@ -414,6 +414,10 @@ public final class DistributedSortedMap<K, V> {
      * call with <code>ttl</code> restarts the time to live. For a rate limit, add
      * <code>keepLifetime</code>: then the time to live is set only by the call that creates the entry.
      *
+     * <p>With <code>session=true</code>, this call or <code>addOnce</code> can be refused although it has
+     * counted: if the client resends it after a failover, and a quota or a right changes meanwhile. So
+     * read the entry before you retry.
+     *
      * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>ttl</code> (Duration),
      * <code>session</code> (Boolean), <code>keepLifetime</code> (Boolean), <code>timeout</code>
      */
@@ -875,6 +879,10 @@ public final class DistributedSortedMap<K, V> {
          * <p>Without <code>ttl</code> or <code>session</code>, the entry keeps its expiry or session. Each
          * call with <code>ttl</code> restarts the time to live. For a rate limit, add
          * <code>keepLifetime</code>: then the time to live is set only by the call that creates the entry.
+         *
+         * <p>With <code>session=true</code>, this call or <code>addOnce</code> can be refused although it has
+         * counted: if the client resends it after a failover, and a quota or a right changes meanwhile. So
+         * read the entry before you retry.
          *
          * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>ttl</code> (Duration),
          * <code>session</code> (Boolean), <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -1403,6 +1411,10 @@ public final class DistributedSortedMap<K, V> {
          * <p>Without <code>ttl</code> or <code>session</code>, the entry keeps its expiry or session. Each
          * call with <code>ttl</code> restarts the time to live. For a rate limit, add
          * <code>keepLifetime</code>: then the time to live is set only by the call that creates the entry.
+         *
+         * <p>With <code>session=true</code>, this call or <code>addOnce</code> can be refused although it has
+         * counted: if the client resends it after a failover, and a quota or a right changes meanwhile. So
+         * read the entry before you retry.
          *
          * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>ttl</code> (Duration),
          * <code>session</code> (Boolean), <code>keepLifetime</code> (Boolean), <code>timeout</code>

@@ -159,6 +159,9 @@ public final class DistributedWorkQueue<V> {
      * <p>Setting the same rate again does not reset the rate limiter, so every worker may call this
      * method at startup.
      *
+     * <p>The rate counts the tasks of a transaction across groups from their reservation, so a slow
+     * commit can exceed it by one burst. To avoid that, take the tasks before the transaction.
+     *
      * @param options <code>rate</code> (Long), <code>per</code> (Duration), <code>burst</code> (Long),
      * <code>running</code> (Long), <code>timeout</code>
      */
@@ -250,6 +253,9 @@ public final class DistributedWorkQueue<V> {
 
     /**
      * Iterates over the dead letters, the tasks that are no longer retried, like <code>tasks</code>.
+     *
+     * <p>A dead letter's <code>error</code> is empty if its last attempt passed its <code>limit</code>,
+     * or lost its worker. Read the worker's log then.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -456,6 +462,9 @@ public final class DistributedWorkQueue<V> {
          *
          * <p>Setting the same rate again does not reset the rate limiter, so every worker may call this
          * method at startup.
+         *
+         * <p>The rate counts the tasks of a transaction across groups from their reservation, so a slow
+         * commit can exceed it by one burst. To avoid that, take the tasks before the transaction.
          *
          * @param options <code>rate</code> (Long), <code>per</code> (Duration), <code>burst</code> (Long),
          * <code>running</code> (Long), <code>timeout</code>
@@ -722,6 +731,9 @@ public final class DistributedWorkQueue<V> {
          *
          * <p>Setting the same rate again does not reset the rate limiter, so every worker may call this
          * method at startup.
+         *
+         * <p>The rate counts the tasks of a transaction across groups from their reservation, so a slow
+         * commit can exceed it by one burst. To avoid that, take the tasks before the transaction.
          *
          * @param options <code>rate</code> (Long), <code>per</code> (Duration), <code>burst</code> (Long),
          * <code>running</code> (Long), <code>timeout</code>

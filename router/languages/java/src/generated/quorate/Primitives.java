@@ -79,6 +79,9 @@ public class Primitives {
      * the session lives, a write takes effect exactly once, however often the client has to send it.
      * <code>read</code> sets the consistency level of a read; the default is the handle's.
      *
+     * <p>Remove an entry with <code>session=true</code> through the handle that put it. If another handle
+     * or client removes it, this client keeps about 400 bytes for it.
+     *
      * @param options <code>namespace</code> (String), <code>together</code> (String),
      * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
      */
@@ -137,6 +140,9 @@ public class Primitives {
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
      * the session lives, a write takes effect exactly once, however often the client has to send it.
      * <code>read</code> sets the consistency level of a read; the default is the handle's.
+     *
+     * <p>Remove an entry with <code>session=true</code> through the handle that put it. If another handle
+     * or client removes it, this client keeps about 400 bytes for it.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String),
      * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
@@ -687,6 +693,11 @@ public class Primitives {
      * the session lives, a write takes effect exactly once, however often the client has to send it.
      * <code>read</code> sets the consistency level of a read; the default is the handle's.
      *
+     * <p>A key can still get two equal values: if the one in another form is not among its oldest 100, or
+     * if both are put at once. Rewrite such a key with <code>replaceValues</code>. As a step of a
+     * transaction across groups, <code>contains</code> can miss a value that has just been put in another
+     * form, so use <code>get</code> there.
+     *
      * @param options <code>namespace</code> (String), <code>together</code> (String),
      * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
      */
@@ -722,6 +733,11 @@ public class Primitives {
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
      * the session lives, a write takes effect exactly once, however often the client has to send it.
      * <code>read</code> sets the consistency level of a read; the default is the handle's.
+     *
+     * <p>A key can still get two equal values: if the one in another form is not among its oldest 100, or
+     * if both are put at once. Rewrite such a key with <code>replaceValues</code>. As a step of a
+     * transaction across groups, <code>contains</code> can miss a value that has just been put in another
+     * form, so use <code>get</code> there.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String),
      * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)

@@ -13,6 +13,16 @@ import java.util.concurrent.CompletableFuture;
  * began. It assumes that the answer took at most a tenth of the timeout to arrive. After
  * <code>extend</code>, no such estimate is needed. If the task is removed or its queue is cleared, no
  * other worker gets the task. This worker learns of the removal when it finishes or extends the task.
+ *
+ * <p>An error that looks like a shutdown uses no attempt, so its task can stop one worker after
+ * another. Such errors are <code>sys.exit(0)</code> and your own subclasses of
+ * <code>BaseException</code>.
+ *
+ * <p>If a transaction across groups took the task, and another of its groups delayed the answer by
+ * over a tenth of the timeout, <code>remaining()</code> is too high. Call <code>extend</code> first;
+ * <code>complete</code> still fails if another worker has the task. If a timeout cancels a
+ * transaction with the step <code>task.complete</code>, <code>lost</code> can be true although the
+ * transaction took effect. Read what it wrote to find out.
  */
 public final class Task<V> extends Held {
     private final Codec<V> v;
