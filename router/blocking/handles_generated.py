@@ -1925,6 +1925,10 @@ class Semaphore(Handle, Acquirer[Permit]):
     def resize(self, permits: int, *, timeout: Duration | None = None) -> None:
         """Sets the total number of permits. Held permits stay held, even if they exceed the new total. A
         waiting call that asks for more than the new total raises TooFewPermits when its turn comes.
+
+        Prefer :meth:`configure`, because the cluster does not remember the numbers of this call. After the
+        next ``resize``, a program that opens the semaphore with this number of permits gets
+        ConfigMismatch.
         """
         return self._call(timeout, "resize", permits)
 

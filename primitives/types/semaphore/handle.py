@@ -206,7 +206,11 @@ class Semaphore(Handle, Acquirer[Permit]):
 
     async def resize(self, permits: int) -> None:
         """Sets the total number of permits. Held permits stay held, even if they exceed the new total. A
-        waiting call that asks for more than the new total raises TooFewPermits when its turn comes."""
+        waiting call that asks for more than the new total raises TooFewPermits when its turn comes.
+
+        Prefer :meth:`configure`, because the cluster does not remember the numbers of this call. After the
+        next ``resize``, a program that opens the semaphore with this number of permits gets
+        ConfigMismatch."""
         number = _check_permits(permits)
         await self._call_allowing_resize(lambda: self._port.command(self._ref, Op.RESIZE, [number]))
 

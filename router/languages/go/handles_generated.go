@@ -3005,6 +3005,9 @@ func (h SemaphoreSteps) Resize(permits int64) *Step[struct{}] {
 
 // Resize sets the total number of permits. Held permits stay held, even if they exceed the new total. A
 // waiting call that asks for more than the new total fails with [ErrTooFewPermits] when its turn comes.
+//
+// Prefer Configure, because the cluster does not remember the numbers of this call. After the next Resize, a
+// program that opens the semaphore with this number of permits gets [ErrConfigMismatch].
 func (h Semaphore) Resize(ctx context.Context, permits int64) error {
 	return h.Step().Resize(permits).do(ctx)
 }

@@ -64,6 +64,10 @@ public final class DistributedSemaphore {
      * waiting call that asks for more than the new total fails with TooFewPermitsException when its turn
      * comes.
      *
+     * <p>Prefer <code>configure</code>, because the cluster does not remember the numbers of this call.
+     * After the next <code>resize</code>, a program that opens the semaphore with this number of permits
+     * gets ConfigMismatchException.
+     *
      * @param options <code>timeout</code>
      */
     public void resize(long permits, Option... options) {
@@ -187,6 +191,10 @@ public final class DistributedSemaphore {
          * Sets the total number of permits. Held permits stay held, even if they exceed the new total. A
          * waiting call that asks for more than the new total fails with TooFewPermitsException when its turn
          * comes.
+         *
+         * <p>Prefer <code>configure</code>, because the cluster does not remember the numbers of this call.
+         * After the next <code>resize</code>, a program that opens the semaphore with this number of permits
+         * gets ConfigMismatchException.
          *
          * @param options <code>timeout</code>
          */
@@ -313,6 +321,10 @@ public final class DistributedSemaphore {
          * Sets the total number of permits. Held permits stay held, even if they exceed the new total. A
          * waiting call that asks for more than the new total fails with TooFewPermitsException when its turn
          * comes.
+         *
+         * <p>Prefer <code>configure</code>, because the cluster does not remember the numbers of this call.
+         * After the next <code>resize</code>, a program that opens the semaphore with this number of permits
+         * gets ConfigMismatchException.
          *
          * @param options <code>timeout</code>
          */
