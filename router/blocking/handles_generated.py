@@ -1562,7 +1562,7 @@ class List(Handle, Generic[V]):
         For a value that contains a dict with several keys, the client reads the elements itself, like
         :meth:`slice`.
 
-        So in a long list, this call and :meth:`remove` can miss an element while other clients remove
+        In a long list, this call and :meth:`remove` can miss an element while other clients remove
         earlier ones. Hold a lock around changes, or use a sorted map.
         """
         return self._call(timeout, "index", value, start, read=read)
@@ -1828,7 +1828,7 @@ class WorkQueue(Handle, Generic[V]):
     ) -> Items[TaskInfo[V]]:
         """Iterates over the dead letters, the tasks that are no longer retried, like :meth:`tasks`.
 
-        A dead letter's ``error`` is empty if its last attempt passed its ``limit``, or lost its worker.
+        A dead letter has no error text if its last attempt passed its timeout, or lost its worker.
         Read the worker's log then.
         """
         return self._iterate(timeout, "dead_letters", read=read)

@@ -158,7 +158,7 @@ class List(PinnedHandle[V]):
         For a value that contains a dict with several keys, the client reads the elements itself, like
         :meth:`slice`.
 
-        So in a long list, this call and :meth:`remove` can miss an element while other clients remove
+        In a long list, this call and :meth:`remove` can miss an element while other clients remove
         earlier ones. Hold a lock around changes, or use a sorted map.
         """
         if check_int64(start, "start") < 0:

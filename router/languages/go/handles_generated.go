@@ -2321,7 +2321,7 @@ func (h ListSteps[V]) Index(value V, options ...Option) OptionalStep[int64] {
 // Each query searches 2,000 elements atomically, so an element that moves meanwhile may be missed. For a
 // value that contains a dict with several keys, the client reads the elements itself, like Slice.
 //
-// So in a long list, this call and Remove can miss an element while other clients remove earlier ones. Hold a
+// In a long list, this call and Remove can miss an element while other clients remove earlier ones. Hold a
 // lock around changes, or use a sorted map.
 //
 // Options: [WithStart], [WithRead].
@@ -2763,7 +2763,7 @@ var methodWorkQueue_DeadLetters = method{path: "/quorate.v1.WorkQueueService/Dea
 
 // DeadLetters iterates over the dead letters, the tasks that are no longer retried, like Tasks.
 //
-// A dead letter's WithError is empty if its last attempt passed its WithLimit, or lost its worker. Read the
+// A dead letter has no error text if its last attempt passed its timeout, or lost its worker. Read the
 // worker's log then.
 //
 // Options: [WithRead].

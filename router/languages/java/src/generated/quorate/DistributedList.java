@@ -104,8 +104,8 @@ public final class DistributedList<V> {
      * For a value that contains a dict with several keys, the client reads the elements itself, like
      * <code>slice</code>.
      *
-     * <p>So in a long list, this call and <code>remove</code> can miss an element while other clients
-     * remove earlier ones. Hold a lock around changes, or use a sorted map.
+     * <p>In a long list, this call and <code>remove</code> can miss an element while other clients remove
+     * earlier ones. Hold a lock around changes, or use a sorted map.
      *
      * @param options <code>start</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -294,8 +294,8 @@ public final class DistributedList<V> {
          * For a value that contains a dict with several keys, the client reads the elements itself, like
          * <code>slice</code>.
          *
-         * <p>So in a long list, this call and <code>remove</code> can miss an element while other clients
-         * remove earlier ones. Hold a lock around changes, or use a sorted map.
+         * <p>In a long list, this call and <code>remove</code> can miss an element while other clients remove
+         * earlier ones. Hold a lock around changes, or use a sorted map.
          *
          * @param options <code>start</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -471,8 +471,8 @@ public final class DistributedList<V> {
          * For a value that contains a dict with several keys, the client reads the elements itself, like
          * <code>slice</code>.
          *
-         * <p>So in a long list, this call and <code>remove</code> can miss an element while other clients
-         * remove earlier ones. Hold a lock around changes, or use a sorted map.
+         * <p>In a long list, this call and <code>remove</code> can miss an element while other clients remove
+         * earlier ones. Hold a lock around changes, or use a sorted map.
          *
          * @param options <code>start</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
          */

@@ -254,8 +254,8 @@ public final class DistributedWorkQueue<V> {
     /**
      * Iterates over the dead letters, the tasks that are no longer retried, like <code>tasks</code>.
      *
-     * <p>A dead letter's <code>error</code> is empty if its last attempt passed its <code>limit</code>,
-     * or lost its worker. Read the worker's log then.
+     * <p>A dead letter has no error text if its last attempt passed its timeout, or lost its worker. Read
+     * the worker's log then.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
