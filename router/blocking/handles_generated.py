@@ -4239,7 +4239,7 @@ class KvLease(Held):
         return self._call(timeout, "info", read=read)
 
     def keys(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Items[Key]:
-        """Iterates over the keys of the entries that are attached to the lease, in order, with ``for``."""
+        """Iterates over the keys of the entries that are attached to the lease, in order."""
         return self._iterate(timeout, "keys", read=read)
 
 

@@ -161,8 +161,7 @@ class KvLease(Held):
         return LeaseInfo(ttl_ms / 1000, min(left_ms, ttl_ms) / 1000) if ttl_ms else LeaseInfo(None, None)
 
     def keys(self, *, read: ReadLevel | None = None) -> AsyncIterator[Key]:
-        """Iterates over the keys of the entries that are attached to the lease, in order, with ``async
-        for``."""
+        """Iterates over the keys of the entries that are attached to the lease, in order."""
         return PartitionScan(
             self._port,
             self._ref,

@@ -7504,7 +7504,7 @@ func (h KVLease[K]) Info(ctx context.Context, options ...Option) (LeaseInfo, boo
 
 var methodKvLease_Keys = method{path: "/quorate.v1.KvLeaseService/Keys", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
-// Keys:
+// Keys iterates over the keys of the entries that are attached to the lease, in order.
 //
 // Options: [WithRead].
 func (h KVLease[K]) Keys(ctx context.Context, options ...Option) iter.Seq2[K, error] {

@@ -56,6 +56,8 @@ public final class KvLease<K> {
     }
 
     /**
+     * Iterates over the keys of the entries that are attached to the lease, in order.
+     *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
     public Cursor<K> keys(Option... options) {
