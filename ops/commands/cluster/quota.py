@@ -137,5 +137,7 @@ async def ls(*, common: CommonOptions = DEFAULTS) -> int:
         for column in (used, quota)
         if common.write != "table" or any(row.get(quota) is not None for row in rows)
     ]
-    write_rows(common.write, (*_KEY_COLUMNS, *extra_columns, AGE, STALE), rows)
+    # Scripts split the simple format by position, and a further column would end up in their last field.
+    freshness_columns = () if common.write == "simple" else (AGE, STALE)
+    write_rows(common.write, (*_KEY_COLUMNS, *extra_columns, *freshness_columns), rows)
     return DONE
