@@ -330,7 +330,9 @@ def _condition_not_looked_at(patch: Patch) -> None:
         return answer
 
     swap(patch, mapops, "_compare_and_set", rash)
-    patch.setattr(mapops._COMMANDS[mapops.Op.COMPARE_AND_SET], "run", rash)
+    row = mapops._COMMANDS[mapops.Op.COMPARE_AND_SET]
+    planted = mapops._Command(row.operation, rash, row.keys, checks_itself=True)
+    patch.setitem(mapops._COMMANDS, mapops.Op.COMPARE_AND_SET, planted)
 
 
 @mutation(
