@@ -38,7 +38,7 @@ from tests.languages.histories.watchers import WATCHED, Watcher, watched_by_pyth
 from tests.scenarios.soak.etcd import Gateway
 from tests.scenarios.soak.findings import Findings
 from tests.scenarios.soak.hosts import SESSION_S, Hosts, family
-from tests.scenarios.soak.orders import Orders, Orders2
+from tests.scenarios.soak.orders import Lottery, Orders, Orders2
 
 ROUND_S: Final = 20.0
 KEPT: Final = 4
@@ -222,6 +222,29 @@ class Machines(Rounds):
 
     def finish(self) -> None:
         assert self._calls > self.CALLS / 2, "no state machine was upgraded"
+
+
+class Draws(Rounds):
+    """A state machine that is not deterministic. It must store the very prizes that its calls returned."""
+
+    def __init__(self, scene: Scene) -> None:
+        super().__init__(scene)
+        self._lottery = self.connect("lottery").machine("lottery", kind=Lottery)
+        self._draws = self._won = 0
+
+    def successes(self) -> dict[str, int]:
+        return {"lottery": self._draws} if self._draws else {}
+
+    def play(self, number: int) -> None:
+        if not self.hosts.is_level_raised:  # Until then, each replica would run the call.
+            return
+        self._won += self._lottery.call("draw", timeout=GUARD_S)
+        self._draws += 1
+        total = self._lottery.ask("total", timeout=GUARD_S)
+        assert total == self._won, f"the lottery has {total}, but its calls returned {self._won}"
+
+    def finish(self) -> None:
+        assert self._draws, "the lottery has never drawn"
 
 
 class _SlowCaller(Caller):
@@ -426,4 +449,4 @@ class Tasks(Rounds):
         self.findings.add(*(f"task {one} ran {runs[one]} times" for one in self._sent if runs[one] != 1))
 
 
-KINDS: Final = (Languages, Tasks, Holder, Machines, Python, Etcd)
+KINDS: Final = (Languages, Tasks, Holder, Machines, Draws, Python, Etcd)

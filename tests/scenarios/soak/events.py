@@ -92,6 +92,7 @@ class Operator:
     def raise_level(self) -> str:
         answer = self.hosts.run("cluster", "upgrade", "-w", "simple")
         assert answer == f"level {LEVEL}", answer
+        self.hosts.is_level_raised = True
         return answer
 
     def kill_process(self) -> str:

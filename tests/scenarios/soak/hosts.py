@@ -72,6 +72,7 @@ class Hosts:
         self.code: Final = dict.fromkeys(NAMES, self.previous) | {GUEST: CODE}
         self._variables: Final = {name: hanging_while(self.hang_switch(name)) for name in _ALL}
         self.running: Final[dict[str, NodeProcess]] = {}
+        self.is_level_raised = False
         self.tokens: Final[dict[str, str]] = {}
         """The id of each user's token."""
         self._ports: Final = {kind: free_port(len(_ALL) * PROCESSES) for kind in ("listen", "etcd", "grpc")}
