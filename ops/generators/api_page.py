@@ -29,6 +29,7 @@ from quorate.ops.generators.model import (
 )
 from quorate.ops.generators.page_text import ROLE, bullets, markdown, slug
 from quorate.primitives.registry import TYPES
+from quorate.primitives.types.work_queue.handle_failures import DEFAULT_BLOCK_PAUSE, DEFAULT_FAIL_PAUSE
 
 WIDTH: Final = 100
 """Signatures longer than this are wrapped over several lines."""
@@ -49,6 +50,8 @@ cluster then takes one more argument: `timeout=`, in seconds.
 - `Key` stands for `str | bytes | int`.
 - `Value` stands for anything that [can be stored](../use/client.md#names-keys-and-values).
 - `V` is the type that a handle was [opened with](../use/typed-values.md), or else `Value`.
+- `retry_in=DEFAULT` stands for leaving the argument out. That pause
+  [grows after ten attempts](../use/queues.md#retries-and-dead-letters). Passing a number turns that off.
 
 ## Three styles
 
@@ -165,6 +168,9 @@ def format_default(value: object) -> object:
     """Returns a parameter's default in the form that a signature should show."""
     if type(value) is object:
         return Unquoted("...")
+    if value is DEFAULT_BLOCK_PAUSE or value is DEFAULT_FAIL_PAUSE:
+        # These are compared by identity. A caller who passes an equal number gets no back-off.
+        return Unquoted("DEFAULT")
     return Unquoted("LINEARIZABLE") if value is quorate.LINEARIZABLE else value
 
 

@@ -181,10 +181,8 @@ class Held(InterruptProtected):
 
         This guarantee holds when the holder dies, is paused or is partitioned; when nodes fail, leaders
         change or slots move; and when the holder's credentials end. A full disk, a quota, ``clear`` of a map
-        and ``resize`` of a semaphore end no grant. From feature level 8 on, it also holds when an
-        administrator ends the session or revokes a right, and when the primitive or its namespace is deleted.
-        Below level 8, a deleted name is free at once. The lock of an ended session is then free as soon as
-        that session's client writes again.
+        and ``resize`` of a semaphore end no grant. The guarantee also holds when an administrator ends the
+        session or revokes a right, and when the primitive or its namespace is deleted.
 
         The guarantee does not hold in these cases:
 
@@ -198,10 +196,10 @@ class Held(InterruptProtected):
         - A client revokes a lease of a key space, or deletes the key space. The entries are removed at
           once. Leases with a time to live, and those of etcd, promise nothing: they never expire early, but
           any client with the right to write can revoke them.
-        - The holder's client is from a release before level 8, and a map in which it has locked a key, or a
-          group that it has joined, is deleted. That deletion waits for at most two of the client's session
-          timeouts. Such a client is not notified of any deletion, unless it leads an election. It keeps a
-          deleted lock until it releases or deletes the lock.
+        - The holder's client is an early build of 0.1.0 that gets no deletion notices, and a map in which it
+          has locked a key, or a group that it has joined, is deleted. That deletion waits for at most two of
+          the client's session timeouts. Such a client is not notified of any deletion, unless it leads an
+          election. It keeps a deleted lock until it releases or deletes the lock.
         """
         return 0.0 if self._released else self._lease.remaining()
 
@@ -427,7 +425,7 @@ class Fence(Held):
 
         Use this method as a step of a transaction. The other steps then take effect only while the grant is
         held, however long the program was paused. A separate check before a write is not safe, because the
-        grant may be lost in between. Needs feature level 13.
+        grant may be lost in between.
         """
         if self._released or self.lost:
             return False

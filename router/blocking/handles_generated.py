@@ -367,9 +367,9 @@ class Client(Openers, ClientBase):
         holders of a map or group have released their holds, no key can be locked, no member can join, and
         writes to a partitioned map may wait. The name of a work queue, barrier or key space is free at once.
 
-        All this needs feature level 8. A client gets deletion notices for at most 16,384 primitives that it
-        holds, and for at most 256 co-located primitives. Beyond these limits it gets no notice, and keeps its
-        hold until it releases the grant.
+        A client gets deletion notices for at most 16,384 primitives that it holds, and for at most 256
+        co-located primitives. Beyond these limits it gets no notice, and keeps its hold until it releases the
+        grant.
         """
         return self._call(timeout, "delete_namespace", namespace)
 
@@ -515,7 +515,7 @@ class Map(KeyedHandle[V], MapOf[V]):
 
     A write without ``ttl`` or ``session`` makes the entry permanent, except :meth:`increment` and
     :meth:`add_once`. With ``keep_lifetime``, an entry that exists keeps its expiry or session, so ``ttl`` and
-    ``session`` apply only to a new entry. That needs feature level 13.
+    ``session`` apply only to a new entry.
 
     Each key has a lock, whether or not it has an entry: ``with m.lock(key) as grant:``, see
     :class:`KeyLock`. The lock is advisory: clients that do not ask for it can still change the entry.
@@ -567,7 +567,7 @@ class Map(KeyedHandle[V], MapOf[V]):
 
         As a step of a transaction, it fails the transaction if the revision differs. So the other steps can
         depend on an entry that the transaction does not write. The check changes nothing, causes no event,
-        and needs only the right to read. Needs feature level 15.
+        and needs only the right to read.
         """
         return self._call(timeout, "check", key, revision=revision)
 
@@ -893,7 +893,7 @@ class Fence(Held):
 
         Use this method as a step of a transaction. The other steps then take effect only while the grant is
         held, however long the program was paused. A separate check before a write is not safe, because the
-        grant may be lost in between. Needs feature level 13.
+        grant may be lost in between.
         """
         return self._call(timeout, "check")
 
@@ -1031,7 +1031,7 @@ class Value(Handle, Generic[V], ValueOf[V]):
 
         As a step of a transaction, it fails the transaction if the revision differs. So the other steps can
         depend on a value that the transaction does not write. The check changes nothing, causes no event, and
-        needs only the right to read. Needs feature level 15.
+        needs only the right to read.
         """
         return self._call(timeout, "check", revision=revision)
 
@@ -1275,8 +1275,7 @@ class Queue(Handle, Generic[V]):
         """Changes the capacity for all clients. 0 or None means no limit. Elements beyond the new capacity
         stay in the queue.
 
-        Handles that were opened with the new capacity, or with a previous capacity, keep working. Needs
-        feature level 13.
+        Handles that were opened with the new capacity, or with a previous capacity, keep working.
         """
         return self._call(timeout, "configure", capacity=capacity)
 
@@ -1619,9 +1618,9 @@ class WorkQueue(Handle, Generic[V]):
     along with changes outside the cluster, and reject lower tokens for the same task there.
 
     Workers get tasks with a higher ``priority`` first, and those of equal priority in the order in which they
-    were submitted. A task that is returned takes its old place. From feature level 14 on, a task that keeps
-    failing moves behind the ready tasks of the same priority. From its third attempt on, that happens
-    whenever its retry delay or its timeout ends. It also happens after the task has lost ten workers.
+    were submitted. A task that is returned takes its old place. A task that keeps failing moves behind the
+    ready tasks of the same priority. From its third attempt on, that happens whenever its retry delay or its
+    timeout ends. It also happens after the task has lost ten workers.
 
     ``attempts`` (at least 1) limits how often a task may fail, if it is given when the queue is created.
     After that many failures, the task becomes a dead letter: :meth:`dead_letters` lists them, and
@@ -1672,7 +1671,6 @@ class WorkQueue(Handle, Generic[V]):
 
         While a task with the same ``key`` is ready, delayed or assigned, the call changes nothing, and
         returns that task's id. The key is free again once the task is completed, removed, expired or dead.
-        ``key`` needs feature level 16.
         """
         return self._call(timeout, "submit", value, priority=priority, delay=delay, ttl=ttl, key=key)
 
@@ -1751,8 +1749,7 @@ class WorkQueue(Handle, Generic[V]):
         """Changes how often a task may fail, for all clients. 0 or None means no limit. The limit applies to
         each task from its next failure on. Dead letters stay until you :meth:`retry` them.
 
-        Handles that were opened with the new value, or with a previous value, keep working. Needs feature
-        level 13.
+        Handles that were opened with the new value, or with a previous value, keep working.
         """
         return self._call(timeout, "configure", attempts=attempts)
 
@@ -1917,8 +1914,7 @@ class Semaphore(Handle, Acquirer[Permit]):
         """Changes the total number of permits, like :meth:`resize`. It does not matter which number this
         handle was opened with.
 
-        Handles that were opened with the new number, or with a previous number, keep working. Needs feature
-        level 13.
+        Handles that were opened with the new number, or with a previous number, keep working.
         """
         return self._call(timeout, "configure", permits=permits)
 
@@ -2804,8 +2800,7 @@ class Latch(Handle):
         """Changes the initial count, which :meth:`reset` restores. A latch that was counted down or reset
         keeps its current count until the next reset.
 
-        Handles that were opened with the new count, or with an earlier count, keep working. Needs feature
-        level 13.
+        Handles that were opened with the new count, or with an earlier count, keep working.
         """
         return self._call(timeout, "configure", count=count)
 
@@ -2869,8 +2864,7 @@ class Barrier(Handle):
         """Changes the number of parties for all clients. If at least that many calls are waiting, they all
         return. A round that has begun keeps its parties.
 
-        Handles that were opened with the new number, or with an earlier number, keep working. Needs feature
-        level 13.
+        Handles that were opened with the new number, or with an earlier number, keep working.
         """
         return self._call(timeout, "configure", parties=parties)
 
@@ -3139,19 +3133,17 @@ class Machine(Handle):
 
     def upgrade(self, *, timeout: Duration | None = None) -> int:
         """Converts the machine to the version of ``kind``, as the handle's next command would. Returns the
-        version that the machine runs now, which may be later than ``kind``. Needs feature level 15.
+        version that the machine runs now, which may be later than ``kind``.
         """
         return self._call(timeout, "upgrade")
 
     def version(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int:
-        """Returns the version that the machine runs, or 0 before its first command. Needs feature level
-        15.
-        """
+        """Returns the version that the machine runs, or 0 before its first command."""
         return self._call(timeout, "version", read=read)
 
     def failed(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> Items[FailedCall]:
         """Iterates over the timers and hooks that have failed, the oldest first. Like :meth:`retry` and
-        :meth:`drop`, it needs feature level 15 and the right ``admin``.
+        :meth:`drop`, it needs the right ``admin``.
         """
         return self._iterate(timeout, "failed", read=read)
 
@@ -4048,8 +4040,7 @@ class Task(Held, Generic[V]):
         have it any more.
 
         By default the first ten retries are immediate. Later ones wait 2 s, 4 s and so on up to a minute, so
-        that other tasks get their turn. From feature level 13 on, a dead letter keeps the first 500 bytes of
-        ``error``.
+        that other tasks get their turn. A dead letter keeps the first 500 bytes of ``error``.
         """
         return self._call(timeout, "fail", retry_in, error=error)
 

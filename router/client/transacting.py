@@ -55,7 +55,7 @@ class Transacting:
         taken effect, so the function does not run again.
 
         The function may use a total of 64 keys, ranges and steps, in any primitives of one namespace. In all
-        other respects, the rules of :meth:`transact` across groups apply. Needs feature level 15.
+        other respects, the rules of :meth:`transact` across groups apply.
         """
         # Imported late: it loads the map and value types.
         from quorate.primitives.transactions.atomically import Calls, run_atomically
@@ -103,19 +103,17 @@ class Transacting:
         A step is ``quorate.step(method, *arguments, **options)``, or the tuple ``(method, *arguments)``. Its
         method belongs to a handle, a task or a grant, and must not wait for other clients. Either all
         primitives must be opened with the same :meth:`Client.together` key, or all steps must use one
-        primitive. If that one primitive has partitions, all steps must name the same single key, which needs
-        feature level 13.
+        primitive. If that one primitive has partitions, all steps must name the same single key.
 
         With ``across_groups=True`` (beta), the steps may use any primitives of one namespace, and any keys,
-        in up to 64 slots. That takes one round trip for each slot, plus one, and needs feature level 14.
-        Each slot then has its own revision and events.
+        in up to 64 slots. That takes one round trip for each slot, plus one. Each slot then has its own
+        revision and events.
 
         A grant's ``check`` fences the other steps: they take effect only while the grant is held.
 
         Each step sees what earlier steps changed. All changes have one revision. If a step changes a
         primitive that does not exist, the primitive is created first. It remains even if no step takes
-        effect. Below feature level 16, a primitive is also created if a step only reads it. A watch gets its
-        events in the order of the steps.
+        effect. A watch gets its events in the order of the steps.
 
         Raises ``NotApplied`` if a step fails. Its subclass ``ConditionFailed`` means that a step's condition
         does not hold: ``compare_and_set`` finds another value, ``remove`` finds no entry, the task of
@@ -126,19 +124,18 @@ class Transacting:
         A transaction that is cancelled may have taken effect, like any write. The client then gives back the
         locks, permits, tasks and elements that it took.
 
-        Transactions need feature level 7. The arguments may have up to 1.5 MiB, and so may the results. All
-        steps together write at most 10,000 rows, and a step such as ``put_many`` takes at most as many items
-        as fit in one command.
+        The arguments may have up to 1.5 MiB, and so may the results. All steps together write at most 10,000
+        rows, and a step such as ``put_many`` takes at most as many items as fit in one command.
 
         All reads show the state at the moment of the transaction. If a read returns more than 1,000 rows or
         256 KiB, the client may fetch the rest after the transaction. That fetch can fail because of another
         write or a later step. A read-only transaction then raises ``TooLarge``. A transaction that writes has
         already taken effect, so ``TooLarge`` is the result of that step.
 
-        From feature level 9 on, two kinds of large reads are complete even if a later step changes their
-        primitive: ``get_many``, up to 64 KiB of keys, and ``get`` of a multimap, up to about 4,000 values.
-        If such a read is larger, no step takes effect. The same happens if a step is a key space's
-        ``transact`` and examines more than 3,000 entries. Make such a call outside the transaction.
+        Two kinds of large reads are complete even if a later step changes their primitive: ``get_many``, up
+        to 64 KiB of keys, and ``get`` of a multimap, up to about 4,000 values. If such a read is larger, no
+        step takes effect. The same happens if a step is a key space's ``transact`` and examines more than
+        3,000 entries. Make such a call outside the transaction.
 
         Across groups, reservations have four rare effects. A renewal such as ``extend`` or ``set_ttl`` can
         come too late if it waits for a dead client's reservation, and meanwhile the leader changes or an

@@ -24,6 +24,10 @@ def test_the_api_page_describes_every_public_name() -> None:
     assert described >= {"blocking.connect", "blocking.Client"}
 
 
+def test_a_default_pause_is_not_shown_as_a_number_that_would_behave_differently() -> None:
+    assert set(re.findall(r"retry_in: Duration \| None = ([^,)]+)", PAGE)) == {"DEFAULT"}
+
+
 @pytest.mark.cluster
 @pytest.mark.parametrize("style", ["asyncio", "trio", "threads"])
 def test_the_example_of_each_style_is_a_program(quorate_url: str, style: str) -> None:

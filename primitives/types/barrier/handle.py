@@ -143,8 +143,7 @@ class Barrier(Handle):
         """Changes the number of parties for all clients. If at least that many calls are waiting, they all
         return. A round that has begun keeps its parties.
 
-        Handles that were opened with the new number, or with an earlier number, keep working. Needs feature
-        level 13."""
+        Handles that were opened with the new number, or with an earlier number, keep working."""
         await self._configure(Op.CONFIGURE, _check_parties(parties))
 
     @single_request(WRITE)

@@ -83,8 +83,7 @@ class Latch(Handle):
         """Changes the initial count, which :meth:`reset` restores. A latch that was counted down or reset
         keeps its current count until the next reset.
 
-        Handles that were opened with the new count, or with an earlier count, keep working. Needs feature
-        level 13."""
+        Handles that were opened with the new count, or with an earlier count, keep working."""
         await self._configure(Op.CONFIGURE, _check_at_least(count, "count", 1))
 
     @single_request(WRITE)

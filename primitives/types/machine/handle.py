@@ -139,21 +139,20 @@ class Machine(WatchedHandle):
 
     async def upgrade(self) -> int:
         """Converts the machine to the version of ``kind``, as the handle's next command would. Returns the
-        version that the machine runs now, which may be later than ``kind``. Needs feature level 15."""
+        version that the machine runs now, which may be later than ``kind``."""
         if not self._class:
             raise ValueError("an upgrade needs the new version: open the state machine with kind")
         answer = await self._port.command(self._ref, Op.UPGRADE, [self._class, self._version])
         return int(read_value(answer.result))
 
     async def version(self, *, read: ReadLevel | None = None) -> int:
-        """Returns the version that the machine runs, or 0 before its first command. Needs feature level
-        15."""
+        """Returns the version that the machine runs, or 0 before its first command."""
         answer = await self._port.query(self._ref, QueryOp.VERSION, [], read=read or self._read)
         return 0 if answer is None else int(read_value(answer.result))
 
     def failed(self, *, read: ReadLevel | None = None) -> AsyncIterator[FailedCall]:
         """Iterates over the timers and hooks that have failed, the oldest first. Like :meth:`retry` and
-        :meth:`drop`, it needs feature level 15 and the right ``admin``."""
+        :meth:`drop`, it needs the right ``admin``."""
         return PartitionScan(
             self._port, self._ref, QueryOp.FAILED, decode_failed_call, values=True, read=read or self._read
         )

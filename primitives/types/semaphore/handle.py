@@ -200,8 +200,7 @@ class Semaphore(Handle, Acquirer[Permit]):
         """Changes the total number of permits, like :meth:`resize`. It does not matter which number this
         handle was opened with.
 
-        Handles that were opened with the new number, or with a previous number, keep working. Needs feature
-        level 13."""
+        Handles that were opened with the new number, or with a previous number, keep working."""
         await self._configure(Op.CONFIGURE, _check_permits(permits))
 
     async def resize(self, permits: int) -> None:

@@ -114,7 +114,7 @@ class Value(PinnedHandle[V]):
 
         As a step of a transaction, it fails the transaction if the revision differs. So the other steps can
         depend on a value that the transaction does not write. The check changes nothing, causes no event, and
-        needs only the right to read. Needs feature level 15.
+        needs only the right to read.
         """
         answer = await self._port.query(self._ref, QueryOp.HAS_REVISION, [check_revision(revision)])
         return revision == 0 if answer is None else answer.code == Code.OK

@@ -85,9 +85,8 @@ var methodClient_DeleteNamespace = method{path: "/quorate.v1.ClientService/Delet
 // map or group have released their holds, no key can be locked, no member can join, and writes to a
 // partitioned map may wait. The name of a work queue, barrier or key space is free at once.
 //
-// All this needs feature level 8. A client gets deletion notices for at most 16,384 primitives that it holds,
-// and for at most 256 co-located primitives. Beyond these limits it gets no notice, and keeps its hold until
-// it releases the grant.
+// A client gets deletion notices for at most 16,384 primitives that it holds, and for at most 256 co-located
+// primitives. Beyond these limits it gets no notice, and keeps its hold until it releases the grant.
 func (h *Client) DeleteNamespace(ctx context.Context, namespace string) (int64, error) {
 	s := newStep(&h.handle, &methodClient_DeleteNamespace, nil, getInt)
 	putStr(&s.writer, 2, namespace)
@@ -207,7 +206,7 @@ func (h *HeldLocks) ReleaseContext(ctx context.Context) (bool, error) {
 //
 // A write without TTL or WithSession makes the entry permanent, except Increment and AddOnce. With
 // WithKeepLifetime, an entry that exists keeps its expiry or session, so TTL and WithSession apply only to a
-// new entry. That needs feature level 13.
+// new entry.
 //
 // Each key has a lock, whether or not it has an entry, see KeyLock. The lock is advisory: clients that do not
 // ask for it can still change the entry.
@@ -300,7 +299,7 @@ func (h MapSteps[K, V]) Check(key K, revision int64) *Step[bool] {
 //
 // As a step of a transaction, it fails the transaction if the revision differs. So the other steps can depend
 // on an entry that the transaction does not write. The check changes nothing, causes no event, and needs only
-// the right to read. Needs feature level 15.
+// the right to read.
 func (h Map[K, V]) Check(ctx context.Context, key K, revision int64) (bool, error) {
 	return h.Step().Check(key, revision).run(ctx)
 }
@@ -820,7 +819,7 @@ func (h KeyGrantSteps) Check() *Step[bool] {
 //
 // Use this method as a step of a transaction. The other steps then take effect only while the grant is held,
 // however long the program was paused. A separate check before a write is not safe, because the grant may be
-// lost in between. Needs feature level 13.
+// lost in between.
 func (h *KeyGrant) Check(ctx context.Context) (bool, error) {
 	return h.Step().Check().run(ctx)
 }
@@ -1175,7 +1174,7 @@ func (h GrantSteps) Check() *Step[bool] {
 //
 // Use this method as a step of a transaction. The other steps then take effect only while the grant is held,
 // however long the program was paused. A separate check before a write is not safe, because the grant may be
-// lost in between. Needs feature level 13.
+// lost in between.
 func (h *Grant) Check(ctx context.Context) (bool, error) {
 	return h.Step().Check().run(ctx)
 }
@@ -1282,7 +1281,7 @@ func (h ValueSteps[V]) Check(revision int64) *Step[bool] {
 //
 // As a step of a transaction, it fails the transaction if the revision differs. So the other steps can depend
 // on a value that the transaction does not write. The check changes nothing, causes no event, and needs only
-// the right to read. Needs feature level 15.
+// the right to read.
 func (h Value[V]) Check(ctx context.Context, revision int64) (bool, error) {
 	return h.Step().Check(revision).run(ctx)
 }
@@ -1727,8 +1726,7 @@ func (h QueueSteps[V]) Configure(capacity int64) *Step[struct{}] {
 // Configure changes the capacity for all clients. 0 means no limit. Elements beyond the new capacity stay in
 // the queue.
 //
-// Handles that were opened with the new capacity, or with a previous capacity, keep working. Needs feature
-// level 13.
+// Handles that were opened with the new capacity, or with a previous capacity, keep working.
 func (h Queue[V]) Configure(ctx context.Context, capacity int64) error {
 	return h.Step().Configure(capacity).do(ctx)
 }
@@ -2143,7 +2141,7 @@ func (h TermSteps) Check() *Step[bool] {
 //
 // Use this method as a step of a transaction. The other steps then take effect only while the grant is held,
 // however long the program was paused. A separate check before a write is not safe, because the grant may be
-// lost in between. Needs feature level 13.
+// lost in between.
 func (h *Term) Check(ctx context.Context) (bool, error) {
 	return h.Step().Check().run(ctx)
 }
@@ -2441,9 +2439,9 @@ func (h List[V]) Position(ctx context.Context) (Position, bool, error) {
 // with changes outside the cluster, and reject lower tokens for the same task there.
 //
 // Workers get tasks with a higher WithPriority first, and those of equal priority in the order in which they
-// were submitted. A task that is returned takes its old place. From feature level 14 on, a task that keeps
-// failing moves behind the ready tasks of the same priority. From its third attempt on, that happens whenever
-// its retry delay or its timeout ends. It also happens after the task has lost ten workers.
+// were submitted. A task that is returned takes its old place. A task that keeps failing moves behind the
+// ready tasks of the same priority. From its third attempt on, that happens whenever its retry delay or its
+// timeout ends. It also happens after the task has lost ten workers.
 //
 // WithAttempts (at least 1) limits how often a task may fail, if it is given when the queue is created. After
 // that many failures, the task becomes a dead letter: DeadLetters lists them, and Retry queues one again.
@@ -2494,8 +2492,7 @@ func (h WorkQueueSteps[V]) Submit(value V, options ...Option) *Step[int64] {
 // time, it is removed.
 //
 // While a task with the same WithKey is ready, delayed or assigned, the call changes nothing, and returns
-// that task's id. The key is free again once the task is completed, removed, expired or dead. WithKey needs
-// feature level 16.
+// that task's id. The key is free again once the task is completed, removed, expired or dead.
 //
 // Options: [WithPriority], [WithDelay], [WithTTL] ([Forever]: never), [WithKey].
 func (h WorkQueue[V]) Submit(ctx context.Context, value V, options ...Option) (int64, error) {
@@ -2603,8 +2600,7 @@ func (h WorkQueueSteps[V]) Configure(attempts int64) *Step[struct{}] {
 // Configure changes how often a task may fail, for all clients. 0 means no limit. The limit applies to each
 // task from its next failure on. Dead letters stay until you Retry them.
 //
-// Handles that were opened with the new value, or with a previous value, keep working. Needs feature level
-// 13.
+// Handles that were opened with the new value, or with a previous value, keep working.
 func (h WorkQueue[V]) Configure(ctx context.Context, attempts int64) error {
 	return h.Step().Configure(attempts).do(ctx)
 }
@@ -2865,7 +2861,7 @@ func (h TaskSteps[V]) Fail(options ...Option) *Step[bool] {
 // more.
 //
 // By default the first ten retries are immediate. Later ones wait 2 s, 4 s and so on up to a minute, so that
-// other tasks get their turn. From feature level 13 on, a dead letter keeps the first 500 bytes of WithError.
+// other tasks get their turn. A dead letter keeps the first 500 bytes of WithError.
 //
 // Options: [WithRetryIn] ([Forever]: never), [WithError].
 func (h *Task[V]) Fail(ctx context.Context, options ...Option) (bool, error) {
@@ -2988,8 +2984,7 @@ func (h SemaphoreSteps) Configure(permits int64) *Step[struct{}] {
 // Configure changes the total number of permits, like Resize. It does not matter which number this handle was
 // opened with.
 //
-// Handles that were opened with the new number, or with a previous number, keep working. Needs feature level
-// 13.
+// Handles that were opened with the new number, or with a previous number, keep working.
 func (h Semaphore) Configure(ctx context.Context, permits int64) error {
 	return h.Step().Configure(permits).do(ctx)
 }
@@ -3118,7 +3113,7 @@ func (h PermitSteps) Check() *Step[bool] {
 //
 // Use this method as a step of a transaction. The other steps then take effect only while the grant is held,
 // however long the program was paused. A separate check before a write is not safe, because the grant may be
-// lost in between. Needs feature level 13.
+// lost in between.
 func (h *Permit) Check(ctx context.Context) (bool, error) {
 	return h.Step().Check().run(ctx)
 }
@@ -3290,7 +3285,7 @@ func (h ReadGrantSteps) Check() *Step[bool] {
 //
 // Use this method as a step of a transaction. The other steps then take effect only while the grant is held,
 // however long the program was paused. A separate check before a write is not safe, because the grant may be
-// lost in between. Needs feature level 13.
+// lost in between.
 func (h *ReadGrant) Check(ctx context.Context) (bool, error) {
 	return h.Step().Check().run(ctx)
 }
@@ -3400,7 +3395,7 @@ func (h WriteGrantSteps) Check() *Step[bool] {
 //
 // Use this method as a step of a transaction. The other steps then take effect only while the grant is held,
 // however long the program was paused. A separate check before a write is not safe, because the grant may be
-// lost in between. Needs feature level 13.
+// lost in between.
 func (h *WriteGrant) Check(ctx context.Context) (bool, error) {
 	return h.Step().Check().run(ctx)
 }
@@ -4802,7 +4797,7 @@ func (h SortedMapSteps[K, V]) Check(key K, revision int64) *Step[bool] {
 //
 // As a step of a transaction, it fails the transaction if the revision differs. So the other steps can depend
 // on an entry that the transaction does not write. The check changes nothing, causes no event, and needs only
-// the right to read. Needs feature level 15.
+// the right to read.
 func (h SortedMap[K, V]) Check(ctx context.Context, key K, revision int64) (bool, error) {
 	return h.Step().Check(key, revision).run(ctx)
 }
@@ -5798,8 +5793,7 @@ func (h LatchSteps) Configure(count int64) *Step[struct{}] {
 // Configure changes the initial count, which Reset restores. A latch that was counted down or reset keeps its
 // current count until the next reset.
 //
-// Handles that were opened with the new count, or with an earlier count, keep working. Needs feature level
-// 13.
+// Handles that were opened with the new count, or with an earlier count, keep working.
 func (h Latch) Configure(ctx context.Context, count int64) error {
 	return h.Step().Configure(count).do(ctx)
 }
@@ -5940,8 +5934,7 @@ func (h BarrierSteps) Configure(parties int64) *Step[struct{}] {
 // Configure changes the number of parties for all clients. If at least that many calls are waiting, they all
 // return. A round that has begun keeps its parties.
 //
-// Handles that were opened with the new number, or with an earlier number, keep working. Needs feature level
-// 13.
+// Handles that were opened with the new number, or with an earlier number, keep working.
 func (h Barrier) Configure(ctx context.Context, parties int64) error {
 	return h.Step().Configure(parties).do(ctx)
 }
@@ -6612,7 +6605,7 @@ func (h MachineSteps[K, V]) Upgrade() *Step[int64] {
 }
 
 // Upgrade converts the machine to the version of WithKind, as the handle's next command would. Returns the
-// version that the machine runs now, which may be later than WithKind. Needs feature level 15.
+// version that the machine runs now, which may be later than WithKind.
 func (h Machine[K, V]) Upgrade(ctx context.Context) (int64, error) {
 	return h.Step().Upgrade().run(ctx)
 }
@@ -6625,7 +6618,7 @@ func (h MachineSteps[K, V]) Version(options ...Option) *Step[int64] {
 	return s
 }
 
-// Version returns the version that the machine runs, or 0 before its first command. Needs feature level 15.
+// Version returns the version that the machine runs, or 0 before its first command.
 //
 // Options: [WithRead].
 func (h Machine[K, V]) Version(ctx context.Context, options ...Option) (int64, error) {
@@ -6635,7 +6628,7 @@ func (h Machine[K, V]) Version(ctx context.Context, options ...Option) (int64, e
 var methodMachine_Failed = method{path: "/quorate.v1.MachineService/Failed", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
 // Failed iterates over the timers and hooks that have failed, the oldest first. Like Retry and Drop, it needs
-// feature level 15 and the right admin.
+// the right admin.
 //
 // Options: [WithRead].
 func (h Machine[K, V]) Failed(ctx context.Context, options ...Option) iter.Seq2[FailedCall[V], error] {

@@ -889,7 +889,7 @@ type TaskInfo[V any] struct {
 	Reason string
 
 	// The error with which a dead letter's last attempt failed, up to 500 bytes. It is empty if that attempt
-	// ended without an error. It is also empty in a transaction's result, and below feature level 13.
+	// ended without an error. It is also empty in a transaction's result.
 	Error string
 }
 

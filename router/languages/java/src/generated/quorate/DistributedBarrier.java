@@ -57,8 +57,7 @@ public final class DistributedBarrier {
      * Changes the number of parties for all clients. If at least that many calls are waiting, they all
      * return. A round that has begun keeps its parties.
      *
-     * <p>Handles that were opened with the new number, or with an earlier number, keep working. Needs
-     * feature level 13.
+     * <p>Handles that were opened with the new number, or with an earlier number, keep working.
      *
      * @param options <code>timeout</code>
      */
@@ -189,8 +188,7 @@ public final class DistributedBarrier {
          * Changes the number of parties for all clients. If at least that many calls are waiting, they all
          * return. A round that has begun keeps its parties.
          *
-         * <p>Handles that were opened with the new number, or with an earlier number, keep working. Needs
-         * feature level 13.
+         * <p>Handles that were opened with the new number, or with an earlier number, keep working.
          *
          * @param options <code>timeout</code>
          */
@@ -327,8 +325,7 @@ public final class DistributedBarrier {
          * Changes the number of parties for all clients. If at least that many calls are waiting, they all
          * return. A round that has begun keeps its parties.
          *
-         * <p>Handles that were opened with the new number, or with an earlier number, keep working. Needs
-         * feature level 13.
+         * <p>Handles that were opened with the new number, or with an earlier number, keep working.
          *
          * @param options <code>timeout</code>
          */

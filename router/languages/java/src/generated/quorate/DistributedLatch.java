@@ -54,8 +54,7 @@ public final class DistributedLatch {
      * Changes the initial count, which <code>reset</code> restores. A latch that was counted down or
      * reset keeps its current count until the next reset.
      *
-     * <p>Handles that were opened with the new count, or with an earlier count, keep working. Needs
-     * feature level 13.
+     * <p>Handles that were opened with the new count, or with an earlier count, keep working.
      *
      * @param options <code>timeout</code>
      */
@@ -155,8 +154,7 @@ public final class DistributedLatch {
          * Changes the initial count, which <code>reset</code> restores. A latch that was counted down or
          * reset keeps its current count until the next reset.
          *
-         * <p>Handles that were opened with the new count, or with an earlier count, keep working. Needs
-         * feature level 13.
+         * <p>Handles that were opened with the new count, or with an earlier count, keep working.
          *
          * @param options <code>timeout</code>
          */
@@ -266,8 +264,7 @@ public final class DistributedLatch {
          * Changes the initial count, which <code>reset</code> restores. A latch that was counted down or
          * reset keeps its current count until the next reset.
          *
-         * <p>Handles that were opened with the new count, or with an earlier count, keep working. Needs
-         * feature level 13.
+         * <p>Handles that were opened with the new count, or with an earlier count, keep working.
          *
          * @param options <code>timeout</code>
          */

@@ -58,8 +58,7 @@ public final class DistributedMachine<K, V> {
 
     /**
      * Converts the machine to the version of <code>kind</code>, as the handle's next command would.
-     * Returns the version that the machine runs now, which may be later than <code>kind</code>. Needs
-     * feature level 15.
+     * Returns the version that the machine runs now, which may be later than <code>kind</code>.
      *
      * @param options <code>timeout</code>
      */
@@ -68,7 +67,7 @@ public final class DistributedMachine<K, V> {
     }
 
     /**
-     * Returns the version that the machine runs, or 0 before its first command. Needs feature level 15.
+     * Returns the version that the machine runs, or 0 before its first command.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -78,7 +77,7 @@ public final class DistributedMachine<K, V> {
 
     /**
      * Iterates over the timers and hooks that have failed, the oldest first. Like <code>retry</code> and
-     * <code>drop</code>, it needs feature level 15 and the right <code>admin</code>.
+     * <code>drop</code>, it needs the right <code>admin</code>.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -199,8 +198,7 @@ public final class DistributedMachine<K, V> {
 
         /**
          * Converts the machine to the version of <code>kind</code>, as the handle's next command would.
-         * Returns the version that the machine runs now, which may be later than <code>kind</code>. Needs
-         * feature level 15.
+         * Returns the version that the machine runs now, which may be later than <code>kind</code>.
          *
          * @param options <code>timeout</code>
          */
@@ -209,7 +207,7 @@ public final class DistributedMachine<K, V> {
         }
 
         /**
-         * Returns the version that the machine runs, or 0 before its first command. Needs feature level 15.
+         * Returns the version that the machine runs, or 0 before its first command.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -323,8 +321,7 @@ public final class DistributedMachine<K, V> {
 
         /**
          * Converts the machine to the version of <code>kind</code>, as the handle's next command would.
-         * Returns the version that the machine runs now, which may be later than <code>kind</code>. Needs
-         * feature level 15.
+         * Returns the version that the machine runs now, which may be later than <code>kind</code>.
          *
          * @param options <code>timeout</code>
          */
@@ -334,7 +331,7 @@ public final class DistributedMachine<K, V> {
         }
 
         /**
-         * Returns the version that the machine runs, or 0 before its first command. Needs feature level 15.
+         * Returns the version that the machine runs, or 0 before its first command.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */

@@ -42,7 +42,7 @@ import java.util.function.UnaryOperator;
  * <p>A write without <code>ttl</code> or <code>session</code> makes the entry permanent, except
  * <code>increment</code> and <code>addOnce</code>. With <code>keepLifetime</code>, an entry that
  * exists keeps its expiry or session, so <code>ttl</code> and <code>session</code> apply only to a
- * new entry. That needs feature level 13.
+ * new entry.
  *
  * <p>Each key has a lock, whether or not it has an entry, see <code>KeyLock</code>. The lock is
  * advisory: clients that do not ask for it can still change the entry.
@@ -115,7 +115,7 @@ public final class DistributedMap<K, V> {
      *
      * <p>As a step of a transaction, it fails the transaction if the revision differs. So the other steps
      * can depend on an entry that the transaction does not write. The check changes nothing, causes no
-     * event, and needs only the right to read. Needs feature level 15.
+     * event, and needs only the right to read.
      *
      * @param options <code>timeout</code>
      */
@@ -498,7 +498,7 @@ public final class DistributedMap<K, V> {
          *
          * <p>As a step of a transaction, it fails the transaction if the revision differs. So the other steps
          * can depend on an entry that the transaction does not write. The check changes nothing, causes no
-         * event, and needs only the right to read. Needs feature level 15.
+         * event, and needs only the right to read.
          *
          * @param options <code>timeout</code>
          */
@@ -807,7 +807,7 @@ public final class DistributedMap<K, V> {
          *
          * <p>As a step of a transaction, it fails the transaction if the revision differs. So the other steps
          * can depend on an entry that the transaction does not write. The check changes nothing, causes no
-         * event, and needs only the right to read. Needs feature level 15.
+         * event, and needs only the right to read.
          *
          * @param options <code>timeout</code>
          */

@@ -40,8 +40,7 @@ public final class DistributedQueue<V> {
      * Changes the capacity for all clients. 0 means no limit. Elements beyond the new capacity stay in
      * the queue.
      *
-     * <p>Handles that were opened with the new capacity, or with a previous capacity, keep working. Needs
-     * feature level 13.
+     * <p>Handles that were opened with the new capacity, or with a previous capacity, keep working.
      *
      * @param options <code>timeout</code>
      */
@@ -203,8 +202,7 @@ public final class DistributedQueue<V> {
          * Changes the capacity for all clients. 0 means no limit. Elements beyond the new capacity stay in
          * the queue.
          *
-         * <p>Handles that were opened with the new capacity, or with a previous capacity, keep working. Needs
-         * feature level 13.
+         * <p>Handles that were opened with the new capacity, or with a previous capacity, keep working.
          *
          * @param options <code>timeout</code>
          */
@@ -337,8 +335,7 @@ public final class DistributedQueue<V> {
          * Changes the capacity for all clients. 0 means no limit. Elements beyond the new capacity stay in
          * the queue.
          *
-         * <p>Handles that were opened with the new capacity, or with a previous capacity, keep working. Needs
-         * feature level 13.
+         * <p>Handles that were opened with the new capacity, or with a previous capacity, keep working.
          *
          * @param options <code>timeout</code>
          */

@@ -50,8 +50,7 @@ public final class DistributedSemaphore {
      * Changes the total number of permits, like <code>resize</code>. It does not matter which number this
      * handle was opened with.
      *
-     * <p>Handles that were opened with the new number, or with a previous number, keep working. Needs
-     * feature level 13.
+     * <p>Handles that were opened with the new number, or with a previous number, keep working.
      *
      * @param options <code>timeout</code>
      */
@@ -178,8 +177,7 @@ public final class DistributedSemaphore {
          * Changes the total number of permits, like <code>resize</code>. It does not matter which number this
          * handle was opened with.
          *
-         * <p>Handles that were opened with the new number, or with a previous number, keep working. Needs
-         * feature level 13.
+         * <p>Handles that were opened with the new number, or with a previous number, keep working.
          *
          * @param options <code>timeout</code>
          */
@@ -306,8 +304,7 @@ public final class DistributedSemaphore {
          * Changes the total number of permits, like <code>resize</code>. It does not matter which number this
          * handle was opened with.
          *
-         * <p>Handles that were opened with the new number, or with a previous number, keep working. Needs
-         * feature level 13.
+         * <p>Handles that were opened with the new number, or with a previous number, keep working.
          *
          * @param options <code>timeout</code>
          */

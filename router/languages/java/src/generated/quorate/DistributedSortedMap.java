@@ -291,7 +291,7 @@ public final class DistributedSortedMap<K, V> {
      *
      * <p>As a step of a transaction, it fails the transaction if the revision differs. So the other steps
      * can depend on an entry that the transaction does not write. The check changes nothing, causes no
-     * event, and needs only the right to read. Needs feature level 15.
+     * event, and needs only the right to read.
      *
      * @param options <code>timeout</code>
      */
@@ -757,7 +757,7 @@ public final class DistributedSortedMap<K, V> {
          *
          * <p>As a step of a transaction, it fails the transaction if the revision differs. So the other steps
          * can depend on an entry that the transaction does not write. The check changes nothing, causes no
-         * event, and needs only the right to read. Needs feature level 15.
+         * event, and needs only the right to read.
          *
          * @param options <code>timeout</code>
          */
@@ -1228,7 +1228,7 @@ public final class DistributedSortedMap<K, V> {
          *
          * <p>As a step of a transaction, it fails the transaction if the revision differs. So the other steps
          * can depend on an entry that the transaction does not write. The check changes nothing, causes no
-         * event, and needs only the right to read. Needs feature level 15.
+         * event, and needs only the right to read.
          *
          * @param options <code>timeout</code>
          */

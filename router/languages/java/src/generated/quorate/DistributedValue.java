@@ -62,7 +62,7 @@ public final class DistributedValue<V> {
      *
      * <p>As a step of a transaction, it fails the transaction if the revision differs. So the other steps
      * can depend on a value that the transaction does not write. The check changes nothing, causes no
-     * event, and needs only the right to read. Needs feature level 15.
+     * event, and needs only the right to read.
      *
      * @param options <code>timeout</code>
      */
@@ -227,7 +227,7 @@ public final class DistributedValue<V> {
          *
          * <p>As a step of a transaction, it fails the transaction if the revision differs. So the other steps
          * can depend on a value that the transaction does not write. The check changes nothing, causes no
-         * event, and needs only the right to read. Needs feature level 15.
+         * event, and needs only the right to read.
          *
          * @param options <code>timeout</code>
          */
@@ -367,7 +367,7 @@ public final class DistributedValue<V> {
          *
          * <p>As a step of a transaction, it fails the transaction if the revision differs. So the other steps
          * can depend on a value that the transaction does not write. The check changes nothing, causes no
-         * event, and needs only the right to read. Needs feature level 15.
+         * event, and needs only the right to read.
          *
          * @param options <code>timeout</code>
          */

@@ -21,10 +21,9 @@ import java.util.function.Consumer;
  * reject lower tokens for the same task there.
  *
  * <p>Workers get tasks with a higher <code>priority</code> first, and those of equal priority in the
- * order in which they were submitted. A task that is returned takes its old place. From feature level
- * 14 on, a task that keeps failing moves behind the ready tasks of the same priority. From its third
- * attempt on, that happens whenever its retry delay or its timeout ends. It also happens after the
- * task has lost ten workers.
+ * order in which they were submitted. A task that is returned takes its old place. A task that keeps
+ * failing moves behind the ready tasks of the same priority. From its third attempt on, that happens
+ * whenever its retry delay or its timeout ends. It also happens after the task has lost ten workers.
  *
  * <p><code>attempts</code> (at least 1) limits how often a task may fail, if it is given when the
  * queue is created. After that many failures, the task becomes a dead letter:
@@ -62,7 +61,7 @@ public final class DistributedWorkQueue<V> {
      *
      * <p>While a task with the same <code>key</code> is ready, delayed or assigned, the call changes
      * nothing, and returns that task's id. The key is free again once the task is completed, removed,
-     * expired or dead. <code>key</code> needs feature level 16.
+     * expired or dead.
      *
      * @param options <code>priority</code> (Long), <code>delay</code> (Duration), <code>ttl</code>
      * (Duration), <code>key</code> (String), <code>timeout</code>
@@ -136,8 +135,7 @@ public final class DistributedWorkQueue<V> {
      * Changes how often a task may fail, for all clients. 0 means no limit. The limit applies to each
      * task from its next failure on. Dead letters stay until you <code>retry</code> them.
      *
-     * <p>Handles that were opened with the new value, or with a previous value, keep working. Needs
-     * feature level 13.
+     * <p>Handles that were opened with the new value, or with a previous value, keep working.
      *
      * @param options <code>timeout</code>
      */
@@ -366,7 +364,7 @@ public final class DistributedWorkQueue<V> {
          *
          * <p>While a task with the same <code>key</code> is ready, delayed or assigned, the call changes
          * nothing, and returns that task's id. The key is free again once the task is completed, removed,
-         * expired or dead. <code>key</code> needs feature level 16.
+         * expired or dead.
          *
          * @param options <code>priority</code> (Long), <code>delay</code> (Duration), <code>ttl</code>
          * (Duration), <code>key</code> (String), <code>timeout</code>
@@ -440,8 +438,7 @@ public final class DistributedWorkQueue<V> {
          * Changes how often a task may fail, for all clients. 0 means no limit. The limit applies to each
          * task from its next failure on. Dead letters stay until you <code>retry</code> them.
          *
-         * <p>Handles that were opened with the new value, or with a previous value, keep working. Needs
-         * feature level 13.
+         * <p>Handles that were opened with the new value, or with a previous value, keep working.
          *
          * @param options <code>timeout</code>
          */
@@ -602,7 +599,7 @@ public final class DistributedWorkQueue<V> {
          *
          * <p>While a task with the same <code>key</code> is ready, delayed or assigned, the call changes
          * nothing, and returns that task's id. The key is free again once the task is completed, removed,
-         * expired or dead. <code>key</code> needs feature level 16.
+         * expired or dead.
          *
          * @param options <code>priority</code> (Long), <code>delay</code> (Duration), <code>ttl</code>
          * (Duration), <code>key</code> (String), <code>timeout</code>
@@ -707,8 +704,7 @@ public final class DistributedWorkQueue<V> {
          * Changes how often a task may fail, for all clients. 0 means no limit. The limit applies to each
          * task from its next failure on. Dead letters stay until you <code>retry</code> them.
          *
-         * <p>Handles that were opened with the new value, or with a previous value, keep working. Needs
-         * feature level 13.
+         * <p>Handles that were opened with the new value, or with a previous value, keep working.
          *
          * @param options <code>timeout</code>
          */

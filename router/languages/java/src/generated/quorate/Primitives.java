@@ -70,7 +70,7 @@ public class Primitives {
      * <p>A write without <code>ttl</code> or <code>session</code> makes the entry permanent, except
      * <code>increment</code> and <code>addOnce</code>. With <code>keepLifetime</code>, an entry that
      * exists keeps its expiry or session, so <code>ttl</code> and <code>session</code> apply only to a
-     * new entry. That needs feature level 13.
+     * new entry.
      *
      * <p>Each key has a lock, whether or not it has an entry, see <code>KeyLock</code>. The lock is
      * advisory: clients that do not ask for it can still change the entry.
@@ -132,7 +132,7 @@ public class Primitives {
      * <p>A write without <code>ttl</code> or <code>session</code> makes the entry permanent, except
      * <code>increment</code> and <code>addOnce</code>. With <code>keepLifetime</code>, an entry that
      * exists keeps its expiry or session, so <code>ttl</code> and <code>session</code> apply only to a
-     * new entry. That needs feature level 13.
+     * new entry.
      *
      * <p>Each key has a lock, whether or not it has an entry, see <code>KeyLock</code>. The lock is
      * advisory: clients that do not ask for it can still change the entry.
@@ -508,10 +508,9 @@ public class Primitives {
      * reject lower tokens for the same task there.
      *
      * <p>Workers get tasks with a higher <code>priority</code> first, and those of equal priority in the
-     * order in which they were submitted. A task that is returned takes its old place. From feature level
-     * 14 on, a task that keeps failing moves behind the ready tasks of the same priority. From its third
-     * attempt on, that happens whenever its retry delay or its timeout ends. It also happens after the
-     * task has lost ten workers.
+     * order in which they were submitted. A task that is returned takes its old place. A task that keeps
+     * failing moves behind the ready tasks of the same priority. From its third attempt on, that happens
+     * whenever its retry delay or its timeout ends. It also happens after the task has lost ten workers.
      *
      * <p><code>attempts</code> (at least 1) limits how often a task may fail, if it is given when the
      * queue is created. After that many failures, the task becomes a dead letter:
@@ -555,10 +554,9 @@ public class Primitives {
      * reject lower tokens for the same task there.
      *
      * <p>Workers get tasks with a higher <code>priority</code> first, and those of equal priority in the
-     * order in which they were submitted. A task that is returned takes its old place. From feature level
-     * 14 on, a task that keeps failing moves behind the ready tasks of the same priority. From its third
-     * attempt on, that happens whenever its retry delay or its timeout ends. It also happens after the
-     * task has lost ten workers.
+     * order in which they were submitted. A task that is returned takes its old place. A task that keeps
+     * failing moves behind the ready tasks of the same priority. From its third attempt on, that happens
+     * whenever its retry delay or its timeout ends. It also happens after the task has lost ten workers.
      *
      * <p><code>attempts</code> (at least 1) limits how often a task may fail, if it is given when the
      * queue is created. After that many failures, the task becomes a dead letter:
@@ -1328,9 +1326,9 @@ public class Primitives {
      * holds, no key can be locked, no member can join, and writes to a partitioned map may wait. The name
      * of a work queue, barrier or key space is free at once.
      *
-     * <p>All this needs feature level 8. A client gets deletion notices for at most 16,384 primitives
-     * that it holds, and for at most 256 co-located primitives. Beyond these limits it gets no notice,
-     * and keeps its hold until it releases the grant.
+     * <p>A client gets deletion notices for at most 16,384 primitives that it holds, and for at most 256
+     * co-located primitives. Beyond these limits it gets no notice, and keeps its hold until it releases
+     * the grant.
      *
      * @param options <code>timeout</code>
      */
@@ -1398,9 +1396,9 @@ public class Primitives {
          * holds, no key can be locked, no member can join, and writes to a partitioned map may wait. The name
          * of a work queue, barrier or key space is free at once.
          *
-         * <p>All this needs feature level 8. A client gets deletion notices for at most 16,384 primitives
-         * that it holds, and for at most 256 co-located primitives. Beyond these limits it gets no notice,
-         * and keeps its hold until it releases the grant.
+         * <p>A client gets deletion notices for at most 16,384 primitives that it holds, and for at most 256
+         * co-located primitives. Beyond these limits it gets no notice, and keeps its hold until it releases
+         * the grant.
          *
          * @param options <code>timeout</code>
          */
@@ -1473,9 +1471,9 @@ public class Primitives {
          * holds, no key can be locked, no member can join, and writes to a partitioned map may wait. The name
          * of a work queue, barrier or key space is free at once.
          *
-         * <p>All this needs feature level 8. A client gets deletion notices for at most 16,384 primitives
-         * that it holds, and for at most 256 co-located primitives. Beyond these limits it gets no notice,
-         * and keeps its hold until it releases the grant.
+         * <p>A client gets deletion notices for at most 16,384 primitives that it holds, and for at most 256
+         * co-located primitives. Beyond these limits it gets no notice, and keeps its hold until it releases
+         * the grant.
          *
          * @param options <code>timeout</code>
          */

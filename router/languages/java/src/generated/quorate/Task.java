@@ -86,8 +86,8 @@ public final class Task<V> extends Held {
      * worker does not have it any more.
      *
      * <p>By default the first ten retries are immediate. Later ones wait 2 s, 4 s and so on up to a
-     * minute, so that other tasks get their turn. From feature level 13 on, a dead letter keeps the first
-     * 500 bytes of <code>error</code>.
+     * minute, so that other tasks get their turn. A dead letter keeps the first 500 bytes of
+     * <code>error</code>.
      *
      * @param options <code>retryIn</code> (Duration), <code>error</code> (String), <code>timeout</code>
      */
@@ -148,8 +148,8 @@ public final class Task<V> extends Held {
          * worker does not have it any more.
          *
          * <p>By default the first ten retries are immediate. Later ones wait 2 s, 4 s and so on up to a
-         * minute, so that other tasks get their turn. From feature level 13 on, a dead letter keeps the first
-         * 500 bytes of <code>error</code>.
+         * minute, so that other tasks get their turn. A dead letter keeps the first 500 bytes of
+         * <code>error</code>.
          *
          * @param options <code>retryIn</code> (Duration), <code>error</code> (String), <code>timeout</code>
          */
@@ -213,8 +213,8 @@ public final class Task<V> extends Held {
          * worker does not have it any more.
          *
          * <p>By default the first ten retries are immediate. Later ones wait 2 s, 4 s and so on up to a
-         * minute, so that other tasks get their turn. From feature level 13 on, a dead letter keeps the first
-         * 500 bytes of <code>error</code>.
+         * minute, so that other tasks get their turn. A dead letter keeps the first 500 bytes of
+         * <code>error</code>.
          *
          * @param options <code>retryIn</code> (Duration), <code>error</code> (String), <code>timeout</code>
          */

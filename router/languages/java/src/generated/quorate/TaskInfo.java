@@ -18,8 +18,7 @@ package quorate;
  * @param reason Why the task is dead; empty if it is not.
  *
  * @param error The error with which a dead letter's last attempt failed, up to 500 bytes. It is empty
- * if that attempt ended without an error. It is also empty in a transaction's result, and below
- * feature level 13.
+ * if that attempt ended without an error. It is also empty in a transaction's result.
  */
 public record TaskInfo<V>(
     long id,

@@ -41,7 +41,7 @@ public final class WriteGrant extends Held {
      *
      * <p>Use this method as a step of a transaction. The other steps then take effect only while the
      * grant is held, however long the program was paused. A separate check before a write is not safe,
-     * because the grant may be lost in between. Needs feature level 13.
+     * because the grant may be lost in between.
      *
      * @param options <code>timeout</code>
      */
@@ -91,7 +91,7 @@ public final class WriteGrant extends Held {
          *
          * <p>Use this method as a step of a transaction. The other steps then take effect only while the
          * grant is held, however long the program was paused. A separate check before a write is not safe,
-         * because the grant may be lost in between. Needs feature level 13.
+         * because the grant may be lost in between.
          *
          * @param options <code>timeout</code>
          */
@@ -144,7 +144,7 @@ public final class WriteGrant extends Held {
          *
          * <p>Use this method as a step of a transaction. The other steps then take effect only while the
          * grant is held, however long the program was paused. A separate check before a write is not safe,
-         * because the grant may be lost in between. Needs feature level 13.
+         * because the grant may be lost in between.
          *
          * @param options <code>timeout</code>
          */
