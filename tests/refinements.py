@@ -1,6 +1,11 @@
 """Tells the client's ordinary tests from those that need a refinement from ``primitives/runtime/``.
 
 ``--ordinary`` leaves out the latter. The others must also pass with ``QUORATE_REFINEMENTS=off``.
+
+In ``make test-all``, ``tests/cluster/test_refinements.py`` runs the ordinary tests of blocks a second time,
+like this::
+
+    QUORATE_REFINEMENTS=off make test ARGS="--ordinary tests/cluster/test_lost_blocks.py"
 """
 
 from __future__ import annotations

@@ -11,7 +11,8 @@ decision row (the record of a commit) appears or vanishes while the cursors are 
 
 A restore therefore runs the reservations that have a decision row, and drops the others.
 
-A pause expires after a timeout, in case the backup process dies. Safety does not depend on the timeout,
+A pause expires after a timeout, in case the backup process dies. The timeout is 2 s plus 10 ms for each
+group. The second try doubles it, the third triples it, and so on. Safety does not depend on the timeout,
 because each group confirms in the third round that it was still paused. Slots may move between paused groups.
 A cut is invalid if it misses a slot. It is also invalid if a group was created meanwhile, because that group
 did not pause.

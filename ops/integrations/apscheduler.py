@@ -149,7 +149,7 @@ class JobStore(BaseJobStore):
     down or removes the store, it gives back its unsubmitted runs, so that other schedulers can claim them.
     ``pause()`` does not wait for that. ``shutdown()`` waits up to ``timeout``, and logs each run that it
     could not give back. A job never runs for a time at or before its last run, even if a program adds the job
-    again. The store remembers a finished job for an hour.
+    again. The store remembers a finished job for an hour, and forgets a removed job at once.
 
     - ``url``: default: the environment variable ``QUORATE_URL``.
     - ``map``: the name of the map with the jobs.

@@ -14,4 +14,8 @@ a fallback that needs only documented APIs.
 
 This package is not compiled. ``make test-long PART=pythons`` runs the client on each Python that is
 installed.
+
+Outside this package, only integrations use other libraries' private names: those of Celery, APScheduler and
+hypercorn, and the names of pytest-trio's tasks in ``ops/testing/either.py``. Users' state machines and their
+watchdog read code objects, through documented attributes.
 """

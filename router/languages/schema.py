@@ -27,7 +27,7 @@ session holds."""
 Label = Literal["one", "optional", "list", "dict"]
 """The cardinality of a field. A ``dict`` is encoded as a list of pairs."""
 Kind = Literal["plain", "taking", "listing", "pulling", "watching", "session"]
-"""How a method is called; ``docs/use/languages.md`` describes each kind."""
+"""How a method is called; ``docs/reference/grpc.md`` describes each kind."""
 
 
 class Field(msgspec.Struct, omit_defaults=True):

@@ -1,4 +1,8 @@
-"""The bank on real processes: transactions across groups under faults, and backups under that load."""
+"""The bank on real processes: transactions across groups under faults, and backups under that load.
+
+The tests run on all three back ends. They pause and kill client processes, one of release 1.0. Each backup
+under load must restore to whole transfers, with all that were acknowledged before it.
+"""
 
 import json
 import signal

@@ -1,4 +1,4 @@
-"""The table "What works while a group is down" of the manual holds on five nodes.
+"""The section "What works while a group is down" of the manual holds on five nodes.
 
 One cluster serves all cells of a setting. n1 misses a deletion and a revocation, and restarts when only n3 is
 left. Then n2 returns, which gives group 0 a quorum again. n4 and n5 stay down.
@@ -11,7 +11,6 @@ from contextlib import ExitStack, closing, suppress
 from functools import partial
 from http.client import HTTPConnection
 from itertools import count
-from pathlib import Path
 
 import pytest
 
@@ -29,7 +28,6 @@ from tests.helpers.waiting import GUARD_S, wait_until
 from tests.languages.api import SECRET, Api, Failed, proxy
 
 pytestmark = pytest.mark.cluster
-MANUAL = Path(__file__).parents[2] / "docs/run/recover.md"
 SALT = bytes(range(16))
 GROUPS, HEALTHY, DEAD = 5, 1, 4
 SURVIVOR, RESTARTED = "n3", "n1"
@@ -40,17 +38,11 @@ SHORT_S = 3
 """The timeout of a call that must fail."""
 
 
-def documented():
-    """The manual's cells, by client, age, access control and column."""
-    section = MANUAL.read_text().partition("## What works while a group is down")[2]
-    table = re.search(r"(^\|.*\n)+", section, re.MULTILINE)[0]
-    head, _, *rows = ([cell.strip() for cell in line.strip("|").split("|")] for line in table.splitlines())
-    return {
-        (row[0].partition(",")[0], age, row[1], column): cell
-        for row in rows
-        for age in row[0].partition(", ")[2].split(" or ")
-        for column, cell in zip(head[2:], row[2:], strict=True)
-    }
+def is_served(kind, age, access, column):
+    """The manual's rule. Only a node that has restarted without group 0 refuses, and only in a cluster with
+    users. An old Python client knows the other nodes, and goes there."""
+    refuses = access == "on" and column == "restart, group 0 is down"
+    return not refuses or (kind, age) == ("Python", "old")
 
 
 def group_of(namespace, name):
@@ -266,7 +258,7 @@ class Scene:
 
     def _check_cell(self, kind, age, column, name):
         client = self.old[kind, name] if age == "old" else self.new(kind, name)
-        if documented()[kind, age, self.access, column] != SERVED:
+        if not is_served(kind, age, self.access, column):
             assert names(told := client.write(HEALTHY, SHORT_S), 0), told
             return
         assert (told := client.write(HEALTHY, GUARD_S)) == SERVED, told

@@ -4,6 +4,12 @@ The archive also has the release's test helpers, manual and examples, but no pac
 release, run this in a checkout of it::
 
     .venv/bin/python -m tests.compat.former_tests COMMIT
+
+A test file is public if it starts real nodes, and neither it nor its helpers name anything internal, apart
+from the code that starts servers and commands.
+
+The tests run unchanged, with two allowances for additions. ``quorate cluster upgrade`` prints today's feature
+level, and the release's API page need not describe new names.
 """
 
 from __future__ import annotations

@@ -2,8 +2,8 @@
 fails.
 
 It starts with the target's examples and its corpus. ``--keep N`` makes the smallest set of inputs with the
-same coverage the new corpus, at most N of every size. A failing input is written to a file, and the exit code
-is 1. Needs the extra ``fuzz``.
+same coverage the new corpus, at most N of every size. A failing input is written to a file in the working
+directory, and the exit code is 1. Needs the extra ``fuzz``.
 """
 
 from __future__ import annotations

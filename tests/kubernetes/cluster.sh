@@ -11,6 +11,15 @@
 #
 # The cluster's data and logs are in the folder $CLUSTER, by default .venv/kubelets/cluster. `down` deletes it.
 #
+# The fixture `kubelets` deletes its cluster afterwards. To examine one, start it yourself, once a test has built the
+# images:
+#
+#   export CLUSTER=/var/tmp/quorate-cluster
+#   tests/kubernetes/cluster.sh up
+#   make test ARGS="tests/kubernetes/test_on_kubelets.py -k dead_host"
+#   tests/kubernetes/cluster.sh run kubectl get events --all-namespaces
+#   tests/kubernetes/cluster.sh down
+#
 # All servers run in their own user, network, mount, PID and cgroup namespaces and root directory, with no route out.
 # That prevents accidents. It is no defence against hostile code: root inside owns root's files.
 #

@@ -2,6 +2,10 @@
 
 All tests are in one file, so that one Kubernetes cluster runs at a time. To use one that ``cluster.sh up``
 has started, name its folder in the variable ``CLUSTER``.
+
+Each namespace enforces the Pod Security level ``restricted``. Inside ``with shop.in_use():``, a client pod
+holds locks and counts. It fails the test if it loses a lock, if a lock has two holders, or if a count is lost
+or doubled.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""nginx in front of a test cluster, as ``docs/use/languages.md`` configures it."""
+"""nginx in front of a test cluster, as ``docs/reference/grpc.md`` configures it."""
 
 import re
 import shutil
@@ -17,7 +17,7 @@ needs_nginx = pytest.mark.skipif(not shutil.which("nginx"), reason="needs nginx"
 @contextmanager
 def nginx(cluster, folder, change=str):
     """Runs the manual's configuration, and yields its process, which has the attribute ``address``."""
-    (text,) = re.findall(r"```nginx\n(.*?)```", (ROOT / "docs/use/languages.md").read_text(), re.DOTALL)
+    (text,) = re.findall(r"```nginx\n(.*?)```", (ROOT / "docs/reference/grpc.md").read_text(), re.DOTALL)
     address = f"127.0.0.1:{free_port(1)}"
     text = change(text).replace("listen 7800", f"listen {address}")
     for number, node in enumerate(cluster.nodes, 1):

@@ -118,7 +118,7 @@ def behind_nginx(folder, stack):
 
 def with_tls_behind_nginx(folder, stack):
     site = Secured(folder, stack)
-    lines = re.search(r"grpc_pass grpcs://[^`]*", (ROOT / "docs/use/languages.md").read_text())[0]
+    lines = re.search(r"grpc_pass grpcs://[^`]*", (ROOT / "docs/reference/grpc.md").read_text())[0]
     lines = lines.replace("/etc/nginx/balancer", str(site.files.cert.with_suffix("")))
     balancer = stack.enter_context(
         nginx(site.cluster, folder, lambda text: re.sub("grpc_pass .*", lambda _: lines, text))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 import shutil
 import subprocess
 
@@ -119,9 +118,7 @@ def test_grpcurl_needs_no_file(quorate_url):
 @pytest.mark.cluster
 @pytest.mark.long("languages")
 def test_the_manuals_client_for_nodejs_holds_a_lock(node_modules, quorate_url, tmp_path):
-    (program,) = re.findall(
-        r"```js\n(.*?)```", (ROOT / "docs/use/languages.md").read_text("utf-8"), re.DOTALL
-    )
+    program = (ROOT / "examples/node/hold_lock.js").read_text("utf-8")
     (tmp_path / "lock.js").write_text(program)
     shutil.copy(PROTO / "quorate" / "v1" / "quorate_generated.proto", tmp_path)
     with proxy(quorate_url) as process, quorate.blocking.connect(quorate_url) as python:

@@ -6,6 +6,9 @@ These try one bug on one suite::
 
     python -m pytest -p tests.mutations.plugin --mutation vote-not-persisted tests/transcripts
     python -m tests.mutations.seeds counter --mutation replicas-differ
+
+To add a bug, write a function with the decorator ``mutation`` in the module for its part, and run it with
+``--only``. If no suite notices it, write the missing test.
 """
 
 from __future__ import annotations

@@ -1,4 +1,14 @@
-"""A state machine that is not deterministic, in simulated clusters; and a planted bug."""
+"""A state machine that is not deterministic, in simulated clusters; and a planted bug.
+
+Each acknowledged call must count once, with the result that its caller got. So must each timer that is not
+cancelled, and the end of each session that holds something. The test ends sessions while calls are in flight,
+so that their effects become stale.
+
+This command runs the 300 seeds of ``make test-long PART=seeds``, on all three back ends. It prints the
+numbers of failovers, moves, snapshots and stale effects::
+
+    QUORATE_TEST_TIMES=3 make test ARGS="-s tests/simulation/test_dice_world.py -k through_failovers"
+"""
 
 from collections import Counter
 

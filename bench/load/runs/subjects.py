@@ -1,4 +1,8 @@
-"""The interfaces that a system implements to be measured."""
+"""The interfaces that a system implements to be measured.
+
+To add a system, implement ``Subject``, and list it in ``registry.py``. Its load generator is a process in any
+language, which prints a ``Load`` (``results.py``) as its last line.
+"""
 
 from __future__ import annotations
 

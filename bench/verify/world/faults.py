@@ -45,6 +45,9 @@ has no further step. The simulator sends it True to run the next step, or False 
 needs no end just returns.
 
 A course acts on the cluster only through ``Target`` in ``target.py``.
+
+If slots move and nothing fails, no client may lose a lease. ``--names 3000 --faults move,new_group,merge``
+tests that with many names.
 """
 
 from __future__ import annotations

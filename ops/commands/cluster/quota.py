@@ -15,6 +15,11 @@ The columns are the namespace, its `keys`, their `quota`, and whether any limit 
 `bytes`, `waiting_calls` and `watches`, each with its quota. A table omits the resources that no namespace
 limits. The last two columns show how many seconds ago the oldest part of the usage was counted, and whether
 that count is `stale`.
+
+Each node reads the changed partitions again, at about 25,000 rows or 12 MB a second, and uses their previous
+counts meanwhile. So the count of a busy namespace of 1 GB can be minutes old. A group that is down keeps its
+last count. A count is stale if a part has been missing for 30 s, or has waited 15 minutes for its turn.
+`quorate status` and the metric `quorate_quota_counts_stale` then say so, too.
 """
 
 from __future__ import annotations

@@ -78,6 +78,14 @@ def compare(
 ) -> int:
     """Compare two runs, or the systems of one run.
 
+    Between two runs, the 99 % interval of a ratio decides. So at most about 1 in 100 noisy results passes as
+    changed, unless the host's speed has drifted. With --base, the 95 % intervals of the report decide.
+
+    More failed repeats, failed calls or lost locks count as worse, whatever the threshold. But if a workload
+    kills servers and both sides have failed calls, those are judged like any other figure. In a rate search,
+    failed calls count only at rates that both runs tried. The highest rate of each search is printed, but the
+    exit code depends only on the single measurements.
+
     Exit code 1: a measurement is worse.
 
     Parameters
@@ -117,6 +125,10 @@ def compare(
 def report(*runs: Path, output: OutputFile = None, base: str | None = None) -> int:
     """Show runs as tables, or as an HTML page with plots.
 
+    Each failure is listed with its count, repeats and reason. The page plots throughput, p50 and p99 over
+    time, with a line for each repeat, if the load generator records them. Seconds in which calls failed are
+    shaded.
+
     Parameters
     ----------
     runs
@@ -146,7 +158,8 @@ def merge_hosts(*runs: Path, output: OutputFile = None) -> int:
     """Add up simultaneous runs from several hosts.
 
     Each host must have loaded the same cluster with the same options, at the same time. Calls and failures
-    are summed, and percentiles come from the merged histograms. The hosts' clocks must agree.
+    are summed, and percentiles come from the merged histograms. The hosts' clocks must agree. The command
+    warns if the loads overlap for under 90 % of the whole time, and refuses loads that do not overlap.
 
     Parameters
     ----------

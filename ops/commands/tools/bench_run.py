@@ -135,6 +135,32 @@ def run(
     saved after every measurement. Exit code 1: a measurement gave no result. Failed calls are part of a
     result, and do not change the exit code.
 
+    A server's crash fails the repeat, even if every call succeeded. The run notices only crashes of servers
+    that it started, and not of one that the workload itself restarts. If the cluster stops answering, open
+    calls count as failed after another 10 s without an answer, or 60 s in Go.
+
+    The line of each second has the percentiles of up to 2,000 calls of each process. The results file has the
+    same series from all calls, and under `ratios` the ratios of all figures to the first system. Ctrl-C waits
+    up to 2 s for open calls, saves the results so far, and exits with code 130. ZooKeeper, PySyncObj,
+    election, fanout, recovery and the lock holders have no series, so there Ctrl-C keeps only the earlier
+    measurements.
+
+    A load in Python warns if it runs or waits for a CPU over 90 % of the time. With --rate, it also warns if
+    over 1 % of the calls wait for a free caller. At a rate, each load but ZooKeeper's in Java measures its
+    own delay: how late it notices that a call is due. Latencies include that delay, so the load warns if it
+    is at least half of p50 or p99.
+
+    On a running cluster, --rate limits the preparation of the keys after the first 256 KiB. The measurement
+    fails if one of those calls gets no answer for 15 s.
+
+    On a running etcd, a single client connects to the URL's first address, and --clients are spread over all
+    addresses. Watches do not renew etcd's login token (a JWT), so keep a measurement of lock-contended
+    shorter than the token's lifetime. At its end, the run waits only 10 s for each address to delete its
+    keys.
+
+    Only Quorate's Python load and both loads of etcd have --distribution, --read-share, --incompressible and
+    --idle-watchers.
+
     Parameters
     ----------
     url
@@ -166,7 +192,8 @@ def run(
     seconds
         Duration of each measurement.
     warm_up
-        Duration of the same load before each measurement.
+        Duration of the same load before each measurement. Before that, a new cluster spreads its leaders, and
+        the clients connect and register with the groups.
     repeats
         How many times to repeat all measurements. With 3 or more, the ratio of two systems gets a confidence
         interval.
@@ -179,23 +206,26 @@ def run(
         writes --rate keys a second.
     distribution
         How write, read, read-sequential, mixed and values choose their keys. zipfian: a few keys get most
-        calls, as in YCSB.
+        calls, as in YCSB (exponent 0.99).
     read_share
-        Share of reads in the workload mixed, like 0.95 or 95%.
+        Share of reads in the workload mixed, like 0.95 or 95%. Reads and writes also get their own latencies.
     incompressible
         Write random bytes in the workloads that --distribution lists, instead of one repeated letter.
     leases
         Give each client of etcd a lease of 10 s to keep alive, as each client of Quorate does with its
         session.
     contenders
-        Number of callers in the workload lock-contended. Default: 16.
+        Number of callers in the workload lock-contended, which ignores --callers. Default: 16.
     watchers
         Number of watchers in the workload fanout, each with its own connection.
     idle_watchers
         Number of extra clients that watch a key that never changes, during each load. Each has its own
-        connection, and they run in a separate process from the load.
+        connection, and they run in a separate process from the load. The measurement fails if one stops. The
+        watches of etcd's Python client end with their server, so it cannot run recovery beside them.
     processes
         Divide the callers, the clients and the rate among this many load processes, which start together.
+        They share their keys, and have at least one client each. Only the Python loads of Quorate and etcd
+        have this option; those in Go use all CPUs anyway.
     nodes
         Number of nodes in each cluster.
     tls

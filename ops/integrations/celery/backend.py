@@ -128,6 +128,14 @@ class Backend(BaseKeyValueStoreBackend):
     In an outage, ``get`` waits until its ``timeout``, but at least a second, or five with ``timeout=0``. For
     a chain, ``get`` first reads the states of the earlier tasks. That read raises TimeoutError, as
     ``result.state`` does.
+
+    A chord's body gets the results of the chord's own tasks, even if you ``forget()`` them or earlier tasks
+    had the same ids. Those of tasks that you add with ``add_to_chord`` come last. If a task runs twice, and
+    the client retries the call that counts it, the body may get the second result.
+
+    The results of a chord's header can take 1.5 times ``result_chord_expires`` to expire after the header has
+    finished. If the sender's ``result_expires`` is longer than the workers', a chord that outlasts the
+    workers' fails, because a result of its header is gone.
     """
 
     key_t = staticmethod(bytes_to_str)

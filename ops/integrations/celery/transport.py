@@ -78,8 +78,23 @@ class Transport(base.Transport):
     - A queue of ``rpc://`` results is durable while its program runs, and is removed five minutes after that
       program's session ends. In an outage, reading such a result raises OperationalError or ConnectionError.
 
+    If the program's user lacks the right ``admin``, such a queue is only emptied, and its work queue stays.
+
     Exchanges for remote control and events each have a log. The log is never removed, and keeps the last
     minute of messages.
+
+    These cases are rare:
+
+    - Without ``attempts``, a task that keeps failing cannot move behind the others if its message is above
+      1 MiB or has a time to live, or while a quota is reached or a disk is full. It then delays later tasks.
+      A task with such a message pauses only if it is requeued, so it blocks later tasks if it kills its
+      whole worker.
+    - A queue can run below the ``rate`` of its ``set_limits`` if its workers serve several queues, and have
+      reached their prefetch count. Give it its own workers.
+    - With ``task_protocol = 1``, a task's ``expires`` removes its message, unless that is uncompressed JSON.
+    - As on Redis, a worker can exit with ``file descriptor is None`` when it reconnects after hard time
+      limits have killed several prefork children.
+    - A program that has waited for thousands of results at once may not exit, and must be killed.
     """
 
     Channel = Channel

@@ -20,6 +20,51 @@
 // A move needs feature level 16, and must succeed before the grants expire. Otherwise they are lost, and the
 // client opens a new session.
 //
+// A direct client leaves a silent node if another one is healthy: after 2 s, or a tenth of the session
+// timeout if that is longer.
+//
+// A session also loses its grants if it has so many that the move outlasts their lease, such as 28,000 locks
+// on a busy host, or if its node hung during a transaction across groups that acquires something. A longer
+// session timeout helps. It loses them, too, if it has over 1.5 MiB of grants in one group. A proxy avoids
+// all three cases.
+//
+// A listing fails in a move if it has delivered only a part. So does a watch that is still delivering its
+// initial listing, or that was given a revision and is waiting for its primitive to be created.
+//
+// Withdrawing a call that takes or acquires can make it outlast its timeout: by a second in an outage, or by
+// the session timeout if the proxy or node is frozen.
+//
+// A group's send and a round's leave cannot change nodes. An orderly move waits up to 15 s for them, or 2 s
+// once the session's token has ended. Then their outcome is unknown, as it is when their node has been
+// removed.
+//
+// # Tokens and certificates
+//
+// If the token that a direct client still uses expires or is revoked, calls in flight get their results, and
+// the others wait up to 3 s for a valid token. If its certificate is revoked, calls end as in a crash of its
+// node, and later ones wait as in an outage.
+//
+// A direct client says that a revocation list "cannot be read" if the list has version 1, which "openssl ca
+// -gencrl" writes without crlnumber. A proxy has no such limit.
+//
+// # Publishing a program or library
+//
+// A replace line in go.mod must point to a checkout of Quorate, and Go ignores that line in a library. A user
+// of your library who lacks it gets the error: malformed module path "quorate". After "go mod vendor" the
+// checkout is no longer needed. "go install PACKAGE@VERSION" cannot build such a program.
+//
+// # Reads and watches, compared with Python
+//
+// If your values are close to 1 MiB, reading a few at a time is faster than reading dozens at once.
+//
+// A write may return before its event reaches the same program's watch. A read that is not linearizable may
+// return older state than that watch has already delivered. A session's first read in each Raft group needs a
+// quorum, and the position for a causal read covers only the current session.
+//
+// A watch of a primitive that does not exist yet polls for it about once a second. It gets all events since
+// the creation, but misses a primitive that is created and deleted between two polls. An event has no
+// previous value if that value was null.
+//
 // # Comparing values
 //
 // CompareAndSet, Remove, Index, Contains and Check find a value in any stored form, including one that

@@ -10,6 +10,9 @@ copy that is running, the sender abandons it, and the received rows are deleted.
 copy begins again once it fits. The requests also report each copy's progress, which the receiving node shows
 in its status.
 
+For ten minutes after an abandoned copy, a new attempt needs extra room: half of the copy's size. Copies of up
+to 512 KiB are not checked.
+
 None of this is stored. A request expires when its sender stops repeating it.
 
 - ``outgoing.py``: the sender's side

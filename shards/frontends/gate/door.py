@@ -6,6 +6,11 @@ unlikely to become the oldest.
 
 A *spare* connection is one that its client can do without. Spare connections do not keep a user out either,
 because the door closes them well before any limit is reached.
+
+For spare connections, the door compares the number of all its connections with the lowest of its limits: in
+all, for an address, and for a user. Above half of that limit it refuses them. From three quarters on, each
+new connection closes a spare one. With PostgreSQL, an eighth of the limit for all counts, since a standby has
+less room.
 """
 
 from __future__ import annotations

@@ -8,6 +8,10 @@ token.
 
 An older release ignores the text, and would give the caller a node's rights. So the connection is used only
 if the answering node is known to restrict it to the user's rights.
+
+The text is ``quorate_for_TOKENID:USER``. The caller's host, for the audit log, is the sixth item of HELLO's
+blob, after the fifth or an empty list. Nodes trust that item only with a node's certificate or, without TLS,
+from the host of a connected node.
 """
 
 from __future__ import annotations

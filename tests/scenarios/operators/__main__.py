@@ -1,5 +1,8 @@
 """``python -m tests.scenarios.operators --seeds 0-99 [--real]``: runs the operator, up to the first
-failure."""
+failure.
+
+Every third seed has small disks, which no copy may fill.
+"""
 
 from __future__ import annotations
 

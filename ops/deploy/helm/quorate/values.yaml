@@ -65,6 +65,8 @@ apis:
 # and have at least as many groups as nodes), grow-after, reseal. For a new cluster, `groups: auto` is recommended.
 # groups and replicas only shape a new or restored cluster. Without a restore, replicas is at most 3, or 1 with fewer
 # than three pods.
+# `audit: /var/lib/quorate/audit.log` keeps an audit log on each pod's volume; nothing rotates it. With several
+# processes, your network plugin must support port ranges (endPort) in network policies.
 settings: {}
 
 # How long a pod that leaves for good may take to move its data. A pod that only restarts takes a second,
@@ -77,13 +79,14 @@ separateHosts: preferred
 topologySpreadConstraints: []
 
 # The values from here to securityContext also apply to the pods of backups, except affinity.podAntiAffinity.
-# For them, nodeSelector is only a preference.
+# For them, nodeSelector is only a preference, because their volume may be on another host. Use affinity to require
+# certain hosts.
 nodeSelector: {}
 tolerations: []
 affinity: {}
 priorityClassName: ""
 
-# For all objects. Pods get the labels, too.
+# For all objects. Pods get the labels, too. You cannot override the labels that Quorate sets.
 commonLabels: {}
 commonAnnotations: {}
 podLabels: {}
@@ -122,13 +125,21 @@ backup:
   className: ""
   # Set this if you install with `helm --wait`, Flux or Terraform, which wait until the claim is bound. A short job then
   # mounts the claim. The account that runs Helm needs the same permissions on Jobs as on CronJobs.
+  # An upgrade fails on an immutable field of that job if you use --force, or a tool such as Kustomize changes the
+  # rendered job. Then remove this value once the claim is bound, or delete the job.
   bind: false
 
 # Begins with a backup from a claim, such as a previous release's. It needs replicas: 1.
+# The new cluster has as many groups and copies of the data as the saved one, unless settings.groups or
+# settings.replicas is a number. With `groups: auto`, it adds groups by itself only if the saved one did. A restore
+# ignores settings.leaders.
 restore:
   claimName: ""
   # The name of a backup in that claim. Default: the newest.
   file: ""
-  # The pod fails if its volume is left from an earlier release and has other data. Otherwise it continues with that
-  # data, and restores nothing. Setting file turns this on, too.
+  # The pod fails if its volume is left from an earlier release and has other data, and its log says why. Otherwise it
+  # continues with that data, restores nothing, and logs a warning. Setting file turns this on, too.
+  # The check misses two cases, in which the old data stays, so restore under a new name then. The claim is from a
+  # rehearsal with the same name and backup file, whose pod never ran without `restore`. Or the running cluster was
+  # itself restored, and you set `restore` through `helm template`.
   strict: false

@@ -60,6 +60,46 @@
  * differs on each read, such as one with a default of {@code Instant.now()}, never equals itself: update it
  * with {@code compute}.
  *
- * <p><b>Callbacks</b> share a bounded number of threads: see {@link quorate.Quorate.Builder#executor}.
+ * <p><b>When a node fails,</b> a client that connects directly moves its session to another node. A session
+ * loses its grants if it has so many that the move outlasts their lease, such as 28,000 locks on a busy host,
+ * or if its node hung during a transaction across groups that acquires something. A longer session timeout
+ * helps. It loses them, too, if it has over 1.5 MiB of grants in one group. A proxy avoids all three cases.
+ *
+ * <p>A direct client leaves a silent node if another one is healthy: after 2 s, or a tenth of the session
+ * timeout if that is longer.
+ *
+ * <p>A listing fails in a move if it has delivered only a part. So does a watch that is still delivering its
+ * initial listing, or that was given a revision and is waiting for its primitive to be created. Withdrawing a
+ * call that takes or acquires can make it outlast its timeout: by a second in an outage, or by the session
+ * timeout if the proxy or node is frozen.
+ *
+ * <p>A group's send and a round's leave cannot change nodes. An orderly move waits up to 15 s for them, or 2
+ * s once the session's token has ended. Then their outcome is unknown, as it is when their node has been
+ * removed.
+ *
+ * <p><b>Tokens.</b> If the token that a direct client still uses expires or is revoked, calls in flight get
+ * their results, and the others wait up to 3 s for a valid token. If its certificate is revoked, calls end as
+ * in a crash of its node, and later ones wait as in an outage.
+ *
+ * <p><b>Large values.</b> If your values are close to 1 MiB, reading a few at a time is faster than reading
+ * dozens at once.
+ *
+ * <p><b>Reads and watches</b> differ from those of Python. A write may return before its event reaches the
+ * same program's watch. A read that is not linearizable may return older state than that watch has already
+ * delivered. A session's first read in each Raft group needs a quorum, and the position for a causal read
+ * covers only the current session.
+ *
+ * <p>A watch of a primitive that does not exist yet polls for it about once a second. It gets all events
+ * since the creation, but misses a primitive that is created and deleted between two polls. An event has no
+ * previous value if that value was null.
+ *
+ * <p><b>Unlike {@code Map.compute},</b> {@code compute} stores a null result, and does not remove the entry.
+ *
+ * <p><b>Host names</b> of nodes must not contain an underscore. Give such a host an alias.
+ *
+ * <p><b>Callbacks</b> and futures share a pool of 64 threads: see {@link quorate.Quorate.Builder#executor}.
+ * While the pool is busy, other futures wait, even past their timeouts. So keep callbacks short, or give them
+ * their own executor, as in {@code thenApplyAsync(work, pool)}. Lease renewals and {@code onLost} callbacks
+ * never wait for the pool.
  */
 package quorate;
