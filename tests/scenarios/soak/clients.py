@@ -38,7 +38,8 @@ from tests.languages.histories.watchers import WATCHED, Watcher, watched_by_pyth
 from tests.scenarios.soak.etcd import Gateway
 from tests.scenarios.soak.findings import Findings
 from tests.scenarios.soak.hosts import SESSION_S, Hosts, family
-from tests.scenarios.soak.orders import Lottery, Orders, Orders2
+from tests.scenarios.soak.lottery import Lottery
+from tests.scenarios.soak.orders import Orders, Orders2
 
 ROUND_S: Final = 20.0
 KEPT: Final = 4
@@ -236,9 +237,12 @@ class Draws(Rounds):
         return {"lottery": self._draws} if self._draws else {}
 
     def play(self, number: int) -> None:
-        if not self.hosts.is_level_raised:  # Until then, each replica would run the call.
-            return
-        self._won += self._lottery.call("draw", timeout=GUARD_S)
+        try:
+            self._won += self._lottery.call("draw", timeout=GUARD_S)
+        except quorate.UpgradeNeeded:
+            if self._draws:
+                raise
+            return  # Not all hosts have the class yet.
         self._draws += 1
         total = self._lottery.ask("total", timeout=GUARD_S)
         assert total == self._won, f"the lottery has {total}, but its calls returned {self._won}"

@@ -19,7 +19,7 @@ from tests.helpers.starving import starved
 from tests.helpers.waiting import wait_until
 from tests.scenarios.soak.hosts import COMMAND_S, GUEST, NAMES, PATIENCE_S, PROCESSES, USERS, Hosts, pids
 
-UPGRADE: Final = ("upgrade_host",) * len(NAMES) + ("raise_level",)
+UPGRADE: Final = ("upgrade_host",) * len(NAMES) + ("raise_level", "deploy_lottery")
 AFTER_UPGRADE: Final = ("hang_disk", "drain_host", "starve_host", "change_replicas", "miss_host")
 """Events that the first cycle leaves until after the upgrade, so that the upgrade ends early."""
 REPEATED: Final = (
@@ -92,8 +92,16 @@ class Operator:
     def raise_level(self) -> str:
         answer = self.hosts.run("cluster", "upgrade", "-w", "simple")
         assert answer == f"level {LEVEL}", answer
-        self.hosts.is_level_raised = True
         return answer
+
+    def deploy_lottery(self) -> str:
+        hosts = self.hosts
+        hosts.modules.append("lottery")
+        for name in NAMES:
+            hosts.wait_until_healthy()
+            hosts.stop(name)
+            hosts.start(name).wait_until_ready(PATIENCE_S)
+        return ""
 
     def kill_process(self) -> str:
         host = self.hosts.running[self.random.choice(self.victims)]

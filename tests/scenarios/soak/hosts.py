@@ -72,7 +72,8 @@ class Hosts:
         self.code: Final = dict.fromkeys(NAMES, self.previous) | {GUEST: CODE}
         self._variables: Final = {name: hanging_while(self.hang_switch(name)) for name in _ALL}
         self.running: Final[dict[str, NodeProcess]] = {}
-        self.is_level_raised = False
+        self.modules: Final = ["orders"]
+        """The modules of state machines that only upgraded hosts load."""
         self.tokens: Final[dict[str, str]] = {}
         """The id of each user's token."""
         self._ports: Final = {kind: free_port(len(_ALL) * PROCESSES) for kind in ("listen", "etcd", "grpc")}
@@ -155,7 +156,8 @@ class Hosts:
         # The previous release's archive has no workloads.
         imports = "from quorate import StateMachine, StateTable, command, query\n"
         (self.folder / "tally.py").write_text(imports + inspect.getsource(Tally))
-        shutil.copy(Path(__file__).with_name("orders.py"), self.folder)
+        for module in ("orders.py", "lottery.py"):
+            shutil.copy(Path(__file__).with_name(module), self.folder)
         self.certs.mkdir()
         self.run("cert", "ca", "--dir", self.authority)
         self.install(self.authority / "ca.crt")
@@ -190,7 +192,7 @@ class Hosts:
         }
         words = [word for flag, value in flags.items() for word in (f"--{flag}", str(value))]
         if self.code[name] == CODE:
-            words += ["--machine", "orders"]
+            words += [f"--machine={module}" for module in self.modules]
         self.running[name] = NodeProcess(
             [*words, *self.entry[name]],
             self.folder / f"{data or name}.log",

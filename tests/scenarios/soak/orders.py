@@ -1,9 +1,4 @@
-"""The soak's state machines with ``version=``. Only upgraded hosts load them."""
-
-import os
-import random
-import time
-import uuid
+"""The soak's state machine with ``version=``. Only upgraded hosts load it."""
 
 import quorate
 
@@ -42,25 +37,3 @@ class Orders2(Orders, version=2):
     @quorate.query
     def total(self) -> int:
         return self.sums.get("total", 0)
-
-
-class Lottery(quorate.StateMachine, version=1):
-    """Is not deterministic, so replicas that ran a call again would differ."""
-
-    tickets = quorate.StateTable()
-    sums = quorate.StateTable()
-
-    @quorate.command
-    def draw(self) -> int:
-        ticket, prize = str(uuid.uuid4()), random.randrange(10**9)
-        self.tickets[ticket] = {"prize": prize, "at": time.time(), "process": os.getpid()}
-        self.after(random.uniform(1, 5), self.pay, ticket)
-        return prize
-
-    def pay(self, ticket: str) -> None:
-        self.sums["paid"] = self.sums.get("paid", 0) + self.tickets.pop(ticket)["prize"]
-        self.sums["salt"] = os.urandom(8)
-
-    @quorate.query
-    def total(self) -> int:
-        return self.sums.get("paid", 0) + sum(row["prize"] for row in self.tickets.values())
