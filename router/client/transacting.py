@@ -105,7 +105,7 @@ class Transacting:
         primitives must be opened with the same :meth:`Client.together` key, or all steps must use one
         primitive. If that one primitive has partitions, all steps must name the same single key.
 
-        With ``across_groups=True`` (beta), the steps may use any primitives of one namespace, and any keys,
+        With ``across_groups=True``, the steps may use any primitives of one namespace, and any keys,
         in up to 64 slots. That takes one round trip for each slot, plus one. Each slot then has its own
         revision and events.
 

@@ -30,7 +30,7 @@ STRANGER = 4321
 
 
 def block(page: str, mark: str) -> str:
-    text = (ROOT / "docs" / "run" / page).read_text(encoding="utf-8")
+    text = (ROOT / page).read_text(encoding="utf-8")
     [found] = re.findall(rf"<!-- {mark} -->\n```\w+\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)
     return found
 
@@ -68,8 +68,8 @@ class Host:
         return int(user), int(group)
 
     def change_id(self, backups: Path) -> None:
-        """Runs the commands of the upgrade page."""
-        script = block("upgrade.md", "changes the id")
+        """Runs the commands of the changelog."""
+        script = block("CHANGELOG.md", "changes the id")
         script = re.sub(r"(?=/etc/quorate|/var/l(?:ib|og)/quorate)", str(self.root), script)
         script = re.sub(r"(?m)^(usermod|groupmod)", rf"\1 --prefix {self.root}", script)
         subprocess.run(["sh", "-euc", script.replace("/var/backups/quorate", str(backups))], check=True)
@@ -166,7 +166,7 @@ def test_debians_prometheus_scrapes_the_nodes_and_evaluates_the_alerts(tmp_path:
     if subprocess.run(["unshare", "--mount", "--net", "true"], check=False).returncode:
         pytest.skip("this host permits no namespaces")
     shutil.copytree("/etc/prometheus", tmp_path / "etc")
-    (tmp_path / "quorate.toml").write_text(block("cluster.md", "file: quorate.toml"), encoding="utf-8")
+    (tmp_path / "quorate.toml").write_text(block("docs/run/cluster.md", "file: quorate.toml"), encoding="utf-8")
     shell = Shell(tmp_path, "")
 
     def ask(path: str) -> dict:
@@ -193,7 +193,8 @@ def test_debians_prometheus_scrapes_the_nodes_and_evaluates_the_alerts(tmp_path:
 
         shutil.copy(RULES, tmp_path / "certs")
         shell.run(RESTART)
-        said = shell.run(f"(set -e; umask 077; cd certs\n{block('cluster.md', 'on the host of Prometheus')})")
+        commands = block("docs/run/cluster.md", "on the host of Prometheus")
+        said = shell.run(f"(set -e; umask 077; cd certs\n{commands})")
         assert "SUCCESS" in said and "FAILED" not in said, said
         assert (tmp_path / "etc/prometheus.key").stat().st_mode & 0o007 == 0
 
