@@ -166,7 +166,9 @@ def test_debians_prometheus_scrapes_the_nodes_and_evaluates_the_alerts(tmp_path:
     if subprocess.run(["unshare", "--mount", "--net", "true"], check=False).returncode:
         pytest.skip("this host permits no namespaces")
     shutil.copytree("/etc/prometheus", tmp_path / "etc")
-    (tmp_path / "quorate.toml").write_text(block("docs/run/cluster.md", "file: quorate.toml"), encoding="utf-8")
+    (tmp_path / "quorate.toml").write_text(
+        block("docs/run/cluster.md", "file: quorate.toml"), encoding="utf-8"
+    )
     shell = Shell(tmp_path, "")
 
     def ask(path: str) -> dict:
