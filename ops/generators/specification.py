@@ -27,7 +27,7 @@ from quorate.router.languages.schema import (
 
 PROTO: Final = SCHEMA_FILE.parent / "proto" / "quorate" / "v1" / "quorate_generated.proto"
 HEAD: Final = f"""\
-// Quorate's primitives over gRPC. docs/use/languages.md describes sessions, values and errors.
+// Quorate's primitives over gRPC. docs/reference/grpc.md describes sessions and errors.
 // Do not edit: `make generated` writes this file from the Python handles.
 syntax = "proto3";
 

@@ -139,7 +139,7 @@ def run(
     that it started, and not of one that the workload itself restarts. If the cluster stops answering, open
     calls count as failed after another 10 s without an answer, or 60 s in Go.
 
-    The line of each second has the percentiles of up to 2,000 calls of each process. The results file has the
+    Each second, a line shows the percentiles of up to 2,000 calls of each process. The results file has the
     same series from all calls, and under `ratios` the ratios of all figures to the first system. Ctrl-C waits
     up to 2 s for open calls, saves the results so far, and exits with code 130. ZooKeeper, PySyncObj,
     election, fanout, recovery and the lock holders have no series, so there Ctrl-C keeps only the earlier

@@ -1,6 +1,6 @@
 """``quorate proxy``: serves programs in other languages.
 
-Callers send the secret as `authorization: Bearer SECRET`. See [other languages](docs/use/languages.md).
+Callers send the secret as `authorization: Bearer SECRET`. See [the gRPC API](docs/reference/grpc.md).
 """
 
 from __future__ import annotations

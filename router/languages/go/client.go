@@ -14,8 +14,9 @@
 // # When a node fails
 //
 // A client that connects directly moves its session to another node if its node stops, crashes, freezes or is
-// cut off. It keeps its grants, and calls that read or wait for a grant continue. No call fails when a node
-// shuts down gracefully. After any other failure, a write that was in flight fails with [ErrOutcomeUnknown].
+// cut off. It keeps its grants, and calls that read or wait for a grant continue. When a node shuts down
+// gracefully, only a group's send and a round's leave can fail. After any other failure, a write that was in
+// flight fails with [ErrOutcomeUnknown].
 //
 // A move needs feature level 16, and must succeed before the grants expire. Otherwise they are lost, and the
 // client opens a new session.
