@@ -5,6 +5,8 @@
 The log has the effects of a state machine's calls: rows of a typed table, an event, a pending timer, a
 cancelled one, a failed one, a hold that has ended, and one whose session has yet to expire. One call's
 effects are in parts. The last calls are only in the log.
+
+``records_of_level_16.py`` adds takeovers, transactions and tasks, once as rows and once only in the log.
 """
 
 from __future__ import annotations
@@ -12,9 +14,14 @@ from __future__ import annotations
 import os
 import signal
 import sys
+from functools import partial
 from pathlib import Path
 
+import trio
+
 from quorate import blocking
+from tests.compat import records_of_level_16 as records
+from tests.compat.paused_node import pause_new_nodes
 from tests.compat.state_of_level_14 import serving
 from tests.helpers.devprocess import quorate
 from tests.helpers.waiting import EXPIRY_S, wait_until
@@ -76,7 +83,7 @@ PENDING_S = 8
 """The delay of the pending timer. The node dies first."""
 
 
-def fill(url: str) -> blocking.Client:
+def fill_machine_rows(url: str) -> blocking.Client:
     """Returns the client whose session has the hold. It must outlive the node."""
     staying = blocking.connect(url, session_timeout=EXPIRY_S)
     till = staying.machine("till", kind="Till")
@@ -85,19 +92,35 @@ def fill(url: str) -> blocking.Client:
         leaving.machine("till").call("serve", "leaves")
     till.call("open", "failed", 0)
     wait_until(lambda: list(till.failed()) and till.ask("show")[1] == {"leaves": False, "stays": True})
-    # Hashing writes the state to the store.
-    assert quorate("status", "--hashes", url=url).returncode == 0
+    return staying
+
+
+def fill_machine_log(staying: blocking.Client) -> None:
+    till = staying.machine("till", kind="Till")
     till.call("print_menu", PAGES, PAGE_BYTES)
     till.call("open", "cancelled", PENDING_S / 2)
     till.call("cancel_tip", "cancelled")
     till.call("open", "pending", PENDING_S)
     till.call("order", "pending")
     assert len(list(till.failed())) == 1
-    return staying
+
+
+async def fill_and_die(data: Path) -> None:
+    # The node dies before the nursery's clients, which would otherwise withdraw their waiting calls.
+    async with trio.open_nursery() as nursery:
+        with pause_new_nodes(), serving(data, module=MODULE) as url:
+            staying = fill_machine_rows(url)
+            await records.fill(url, records.STORED, nursery)
+            # Hashing writes the state to the store.
+            hashed = await trio.to_thread.run_sync(partial(quorate, "status", "--hashes", url=url))
+            assert hashed.returncode == 0, hashed.stderr
+            await records.fill(url, records.LOGGED, nursery)
+            fill_machine_log(staying)
+        os.kill(os.getpid(), signal.SIGKILL)
 
 
 def check(url: str) -> None:
-    """Checks what :func:`fill` has left, on a node that runs ``EDITED``."""
+    """Checks the state machine, on a node that runs ``EDITED``."""
     with blocking.connect(url) as client:
         till = client.machine("till", kind="Till")
         wait_until(lambda: till.ask("show")[0]["pending"] != "5.00")
@@ -112,6 +135,4 @@ def check(url: str) -> None:
 
 
 if __name__ == "__main__":
-    with serving(Path(sys.argv[1]), module=MODULE) as served:
-        staying = fill(served)
-    os.kill(os.getpid(), signal.SIGKILL)
+    trio.run(fill_and_die, Path(sys.argv[1]))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
 
 import pytest
@@ -11,6 +12,7 @@ import quorate
 from quorate.shards.node.embedded import embedding
 from quorate.shards.replica.interfaces.settings import EngineSettings
 from tests.compat import (
+    records_of_level_16,
     rights_of_level_4,
     state_of_level_5,
     state_of_level_6,
@@ -190,3 +192,36 @@ def test_a_store_of_level_16_opens_with_an_edited_class_and_the_effects_of_its_c
     unpack(FIXTURES / "store_level_16.tar.xz", tmp_path)
     with state_of_level_14.serving(tmp_path / "data", module=state_of_level_16.EDITED) as url:
         state_of_level_16.check(url)
+
+
+@pytest.fixture(scope="module")
+def url_of_level_16(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    """One node serves all checks, since each of them has its own primitives."""
+    folder = tmp_path_factory.mktemp("level_16")
+    unpack(FIXTURES / "store_level_16.tar.xz", folder)
+    with state_of_level_14.serving(folder / "data", module=state_of_level_16.EDITED) as url:
+        yield url
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("namespace", [records_of_level_16.STORED, records_of_level_16.LOGGED])
+@pytest.mark.parametrize("check", records_of_level_16.CHECKS, ids=lambda check: check.__name__)
+async def test_rows_and_log_entries_of_level_16_keep_their_effect(
+    url_of_level_16: str, check: Callable[[quorate.Client, str], Awaitable[None]], namespace: str
+) -> None:
+    url = f"{url_of_level_16}/{namespace}"
+    with trio.fail_after(GUARD_S):
+        async with quorate.connect(url, session_timeout=GUARD_S) as client:
+            await check(client, url)
+
+
+def test_a_store_of_level_16_has_one_namespace_as_rows_and_the_other_only_in_its_log(tmp_path: Path) -> None:
+    """Otherwise a regenerated archive could pass the checks above without a replay, or without a row."""
+    unpack(FIXTURES / "store_level_16.tar.xz", tmp_path)
+    rows, entries = records_of_level_16.read_rows_and_unapplied_entries(tmp_path / "data")
+    stored, logged = map(
+        records_of_level_16.list_traces, (records_of_level_16.STORED, records_of_level_16.LOGGED)
+    )
+    assert [trace for trace in stored if trace not in rows] == []
+    assert [trace for trace in logged if trace in rows or trace not in entries] == []
+    assert len(entries) > state_of_level_16.PAGES * state_of_level_16.PAGE_BYTES, "the effects in parts"
