@@ -36,7 +36,7 @@ def metrics(port):
 
 
 def wait_for_report(client, group):
-    report = {"group": group, "machine": "porch", "class": "Chime", "kept": 3, "lost": 0}
+    report = {"group": group, "machine": "porch", "namespace": "", "class": "Chime", "kept": 3, "lost": 0}
     wait_until(lambda: client.status()["failed_calls"] == [report])
 
 

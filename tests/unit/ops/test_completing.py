@@ -6,7 +6,7 @@ import shlex
 import subprocess
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from quorate.ops.cli.app import Program, build
@@ -94,13 +94,18 @@ NAMES = st.lists(st.text(st.characters(codec="utf-8", categories=("L", "N", "P",
 
 @pytest.mark.long("scenarios")
 @given(NAMES, st.sampled_from(["", "'", '"']))
+@example(["$HOME", "`a`"], '"')
 def test_what_it_types_into_bash_is_read_as_it_was(names: list[str], quote: str) -> None:
-    for name in names:
-        if not name.isprintable():
-            continue
-        line = f"quorate map get {quote}{quote_for_bash(name, quote)}"
-        assert read_line(line).words[-1] == name
-        assert shlex.split(f"{line}{quote} end")[3:] == [*([name] if name or quote else []), "end"]
+    names = [name for name in names if name.isprintable() and (name or quote)]
+    typed = [f"{quote}{quote_for_bash(name, quote)}" for name in names]
+    assert [read_line(f"quorate map get {word}").words[-1] for word in typed] == names
+    # Not shlex: within double quotes, it keeps the backslash before a dollar sign.
+    script = f"printf '%s\\n' {' '.join(word + quote for word in typed)} end"
+    assert subprocess.check_output(["bash", "-c", script], encoding="utf-8").split("\n") == [
+        *names,
+        "end",
+        "",
+    ]
 
 
 def test_bash_reads_every_character_as_it_was() -> None:
