@@ -213,6 +213,93 @@ def test_a_conversion_reads_the_previous_type_and_never_stores_it_over_its_own_w
     assert shop.ask("all") == [[[1, {"cents": 150}]], {"cents": 3}]
 
 
+@dataclass
+class Priced:
+    cents: int = 0
+    tax: int = 0
+
+
+class Prices(quorate.StateMachine, version=1):
+    rows = quorate.StateTable()
+
+    @quorate.command
+    def fill(self):
+        self.rows[1] = {"euros": 80}
+
+
+def convert(steps):
+    """Returns the row after a conversion that calls ``steps`` with the untyped and the typed table."""
+
+    class Typed(Prices, version=2):
+        rows = quorate.StateTable(type=Priced)
+
+        def from_1(self):
+            steps(super().rows, self.rows)
+
+        @quorate.query
+        def row(self):
+            return self.rows[1]
+
+    prices = quorate.testing.machine(Prices)
+    prices.call("fill")
+    prices.kind = Typed
+    prices.upgrade()
+    return prices.ask("row")
+
+
+def change_old_then_new(old, new):
+    for row in old.values():
+        row["cents"] = row.pop("euros") * 100
+    for row in new.values():
+        row.tax = row.cents // 10
+
+
+def read_new_then_change_old(old, new):
+    assert new[1].cents == 0
+    change_old_then_new(old, new)
+
+
+def change_new_by_reading_old(old, new):
+    new[1].cents = old[1]["euros"] * 100
+    new[1].tax = old[1]["euros"] * 10
+
+
+def change_by_turns(old, new):
+    new[1].cents = 80
+    old[1]["cents"] *= 100
+    new[1].tax = 8
+    old[1]["tax"] *= 100
+
+
+def assign_twice(old, new):
+    new[1] = Priced(1)
+    assert old[1]["cents"] == 1
+    old[1]["cents"] = 2
+    new[1] = Priced(8000)
+    old[1]["tax"] = old[1]["cents"] // 10
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [change_old_then_new, read_new_then_change_old, change_new_by_reading_old, change_by_turns, assign_twice],
+)
+def test_each_type_of_a_table_sees_the_changes_made_through_the_other(steps):
+    assert convert(steps) == {"cents": 8000, "tax": 800}
+
+
+@pytest.mark.parametrize("reads_between", [False, True])
+def test_a_conversion_fails_if_it_changes_two_objects_of_one_row(reads_between):
+    def change_both(old, new):
+        untyped, typed = old[1], new[1]
+        untyped["cents"] = 8000
+        if reads_between:
+            assert new[1].cents == 8000
+        typed.tax = 800
+
+    with pytest.raises(quorate.QuorateError, match=r"both self\.rows\[1\] and super\(\)\.rows\[1\].*assign"):
+        convert(change_both)
+
+
 def test_a_row_of_another_form_is_named_with_the_remedy(shop):
     class Unconverted(Shop, version=2):
         orders = quorate.StateTable(type=OrderInCents)
