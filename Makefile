@@ -19,7 +19,7 @@
 #   make docs-serve                   the same, and show it at http://127.0.0.1:8000/; PORT=N for another port
 #   make release                      build and check the source archive, both wheels, the jar and the site, in
 #                                     dist/release/; needs git and Maven, and downloads packages
-#   make screenshot                   retake docs/images/dashboard.png; needs Chromium
+#   make screenshot                   retake the pictures of the dashboard in docs/images; needs Chromium
 
 .DELETE_ON_ERROR:
 .SUFFIXES:
