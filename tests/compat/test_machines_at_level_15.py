@@ -16,6 +16,7 @@ import pytest
 
 from quorate import QuorateError, blocking
 from quorate.bench.harness.nodes.cluster import NAMES
+from tests.cluster.test_long_machine_errors import check_that_long_reasons_are_cut
 from tests.cluster.test_machine_upgrades import MODULE as PURSES
 from tests.helpers import databases
 from tests.helpers.greeter import GREETER
@@ -238,3 +239,10 @@ def test_a_standby_with_other_code_exits_at_its_start_or_at_its_takeover(cluster
     assert previous.process.wait(GUARD_S) == 1
     assert REFUSAL in previous.said()
     cluster.end(2, signal.SIGTERM)
+
+
+def test_a_stored_reason_larger_than_a_frame_is_cut_when_it_is_sent(
+    tmp_path: Path, release_1_2: Path
+) -> None:
+    with at_level_15(tmp_path, release_1_2) as cluster:
+        check_that_long_reasons_are_cut(cluster, tmp_path)

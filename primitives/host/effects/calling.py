@@ -13,10 +13,10 @@ from quorate.primitives.host.effects.due import TIMER_KEYS
 from quorate.primitives.host.effects.records import Action
 from quorate.primitives.host.execution import FAILED_TEXT, ROWS_TEXT
 from quorate.primitives.host.user_machines.comparing import DivergenceDetector
-from quorate.primitives.host.user_machines.guarding import CallFailed, Guard, shorten_error
+from quorate.primitives.host.user_machines.guarding import CallFailed, Guard
 from quorate.primitives.replicated.interruption import WATCHDOG, Call, Interrupted
 from quorate.primitives.replicated.machine import OK, Result
-from quorate.primitives.wire.records import U64
+from quorate.primitives.wire.records import U64, shorten_error
 
 
 class CallInvoker:
@@ -51,7 +51,7 @@ class CallInvoker:
             draft.start_over()
         if draft.failure:
             self._guard.log_failure(instance, draft.failure)
-        return shorten_error((code, text))
+        return code, shorten_error(code, text)
 
     def run_due(self, draft: Draft, key: bytes, row: bytes) -> Result:
         """Runs a timer or the ``session_ended`` hook. If the call fails, the state machine stores it as a

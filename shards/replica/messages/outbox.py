@@ -7,10 +7,10 @@ from typing import Final
 
 from quorate.primitives.errors import Code
 from quorate.primitives.wire.ids import GroupId, NodeId
-from quorate.primitives.wire.limits import KEEPALIVE_LEASES_MAX
-from quorate.primitives.wire.records import count_answers, decode_answer
+from quorate.primitives.wire.limits import KEEPALIVE_LEASES_MAX, NODE_FRAME_BYTES_MAX
+from quorate.primitives.wire.records import count_answers, decode_answer, shorten_errors
 from quorate.raftgroup.types import Message, MessageKind
-from quorate.router.wire.frames import AnswerWriter, FrameKind, encode_control
+from quorate.router.wire.frames import ANSWER_OVERHEAD_BYTES, AnswerWriter, FrameKind, encode_control
 from quorate.shards.replica.interfaces.effects import Effects, Priority
 from quorate.shards.replica.interfaces.requests import Origin
 from quorate.shards.replica.messages.congestion import Congestion
@@ -127,6 +127,9 @@ class Outbox:
         """Sends an encoded answer to ``origin``: a client's connection on this or another node, or a
         component of this node. The answer is discarded if the origin's node is 0."""
         node, connection, request = origin
+        # Queries have errors of any size, and so have the stored answers below feature level 16.
+        if len(answer) > NODE_FRAME_BYTES_MAX - ANSWER_OVERHEAD_BYTES:
+            answer = shorten_errors(answer)
         if node != self._node:
             if node:
                 self.peer(node, Priority.LOG, encode_answer_section(connection, request, answer))

@@ -201,7 +201,6 @@ def test_a_conversion_reads_the_previous_type_and_never_stores_it_over_its_own_w
             super().orders[3].notes.append("removed")
             del self.orders[3]
             super().plain[1] = {"cents": 1}
-            super().plain[1]["cents"] = 2
             self.plain[1].cents = 3
 
         @quorate.query
@@ -247,16 +246,13 @@ def convert(steps):
     return prices.ask("row")
 
 
-def change_old_then_new(old, new):
-    for row in old.values():
-        row["cents"] = row.pop("euros") * 100
-    for row in new.values():
-        row.tax = row.cents // 10
+def change_old(old, new):
+    old[1].update(cents=old[1].pop("euros") * 100, tax=800)
 
 
-def read_new_then_change_old(old, new):
-    assert new[1].cents == 0
-    change_old_then_new(old, new)
+def change_old_and_assign_new(old, new):
+    change_old(old, new)
+    new[1] = Priced(**old[1])
 
 
 def change_new_by_reading_old(old, new):
@@ -264,40 +260,40 @@ def change_new_by_reading_old(old, new):
     new[1].tax = old[1]["euros"] * 10
 
 
-def change_by_turns(old, new):
-    new[1].cents = 80
-    old[1]["cents"] *= 100
-    new[1].tax = 8
-    old[1]["tax"] *= 100
-
-
-def assign_twice(old, new):
-    new[1] = Priced(1)
-    assert old[1]["cents"] == 1
-    old[1]["cents"] = 2
-    new[1] = Priced(8000)
-    old[1]["tax"] = old[1]["cents"] // 10
+def assign_old_and_change_new(old, new):
+    row = old[1]
+    row["cents"] = row.pop("euros") * 100
+    old[1] = row
+    new[1].tax = new[1].cents // 10
 
 
 @pytest.mark.parametrize(
-    "steps",
-    [change_old_then_new, read_new_then_change_old, change_new_by_reading_old, change_by_turns, assign_twice],
+    "steps", [change_old, change_old_and_assign_new, change_new_by_reading_old, assign_old_and_change_new]
 )
-def test_each_type_of_a_table_sees_the_changes_made_through_the_other(steps):
+def test_a_conversion_may_change_a_row_through_one_type_at_a_time(steps):
     assert convert(steps) == {"cents": 8000, "tax": 800}
 
 
-@pytest.mark.parametrize("reads_between", [False, True])
-def test_a_conversion_fails_if_it_changes_two_objects_of_one_row(reads_between):
-    def change_both(old, new):
-        untyped, typed = old[1], new[1]
-        untyped["cents"] = 8000
-        if reads_between:
-            assert new[1].cents == 8000
-        typed.tax = 800
+USES = {
+    "read": lambda new: new[1],
+    "scan": lambda new: list(new.values()),
+    "change": lambda new: setattr(new[1], "tax", 1),
+    "write back": lambda new: new.update({1: new[1]}),
+    "move": lambda new: new.update({2: new.pop(1)}),
+}
 
-    with pytest.raises(quorate.QuorateError, match=r"both self\.rows\[1\] and super\(\)\.rows\[1\].*assign"):
-        convert(change_both)
+
+@pytest.mark.parametrize("reads_first", [False, True])
+@pytest.mark.parametrize("use", USES)
+def test_a_conversion_fails_if_it_uses_a_row_that_it_has_changed_as_the_previous_type(use, reads_first):
+    def steps(old, new):
+        if reads_first:
+            assert new[1] == Priced()
+        change_old(old, new)
+        USES[use](new)
+
+    with pytest.raises(quorate.QuorateError, match=r"super\(\)\.rows\[1\] in place and uses self.*assign"):
+        convert(steps)
 
 
 def test_a_row_of_another_form_is_named_with_the_remedy(shop):
