@@ -96,6 +96,33 @@ def test_calls_go_on_while_their_slot_moves(frozen_ms: int) -> None:
     assert not driver.lost
 
 
+def test_a_client_remembers_a_move_only_while_a_position_needs_it() -> None:
+    cluster = MovingCluster()
+    driver = Driver(cluster)
+    refs = [counter(f"c{at}") for at in range(30)]
+    driver.wait(*(add(driver, ref) for ref in refs))
+    first, dispatcher = refs[0], driver.core._dispatcher
+    cell = cell_of(driver, first)
+    other = next(one for one in cluster.cells if one is not cell and one.owner is cell.owner)
+
+    def move(one: Cell, group: int) -> None:
+        cluster.move(one, group)
+        driver.run(lambda: driver.core.shard_map.version == cluster.map.version)
+
+    home = cell.owner.id
+    cell.owner.revision += 1000
+    (answer,) = driver.wait(add(driver, first))
+    driver.pass_ms(REFRESH_MS + 1000)
+    move(cell, next_group(cell))
+    move(other, next_group(other))
+    assert driver.core.position(first).revision(0) >= answer.revision
+    assert first.primitive.slot in dispatcher._revisions_at_move
+    (answer,) = driver.wait(add(driver, first))
+    move(other, home)
+    assert driver.core.position(first).revision(0) >= answer.revision
+    assert first.primitive.slot not in dispatcher._revisions_at_move
+
+
 def test_a_position_skips_no_event_of_a_slot_that_left_before_its_former_group_skipped_revisions() -> None:
     cluster = MovingCluster()
     driver = Driver(cluster)
