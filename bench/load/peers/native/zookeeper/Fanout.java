@@ -1,6 +1,5 @@
 import java.util.ArrayList;
 import java.util.List;
-import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.locks.LockSupport;
 import org.apache.zookeeper.AddWatchMode;
 import org.apache.zookeeper.Watcher.Event.EventType;
@@ -34,39 +33,20 @@ final class Fanout {
             throw new IllegalArgumentException(
                     "fanout is written by one caller here: only then is a change known by its number");
         }
-        List<ZooKeeper> clients = new ArrayList<>();
-        try {
-            for (int number = 0; number < WATCHERS; number++) {
-                int watcher = number;
-                ZooKeeper client = ZookeeperLoad.connect(shape, number);
-                clients.add(client);
-                client.addWatch(ZookeeperLoad.path(0), event -> {
-                    if (event.getType() == EventType.NodeDataChanged) {
-                        received(watcher);
-                    }
-                }, AddWatchMode.PERSISTENT);
-            }
-            if (shape.warmUp() > 0) {
-                measure(shape.warmUp());
-            }
-            ZookeeperLoad.begun();
-            return measure(shape.seconds());
-        } finally {
-            // Each close waits for an answer, so close all at once.
-            List<CompletableFuture<Void>> closing = new ArrayList<>();
-            for (ZooKeeper client : clients) {
-                closing.add(CompletableFuture.runAsync(() -> close(client)));
-            }
-            closing.forEach(CompletableFuture::join);
+        // The watchers end with the process. ZooKeeper closes one client at a time, which takes 90 s for all.
+        for (int number = 0; number < WATCHERS; number++) {
+            int watcher = number;
+            ZookeeperLoad.connect(shape, number).addWatch(ZookeeperLoad.path(0), event -> {
+                if (event.getType() == EventType.NodeDataChanged) {
+                    received(watcher);
+                }
+            }, AddWatchMode.PERSISTENT);
         }
-    }
-
-    private static void close(ZooKeeper client) {
-        try {
-            client.close();
-        } catch (InterruptedException interrupted) {
-            Thread.currentThread().interrupt();
+        if (shape.warmUp() > 0) {
+            measure(shape.warmUp());
         }
+        ZookeeperLoad.begun();
+        return measure(shape.seconds());
     }
 
     private synchronized void received(int watcher) {
