@@ -9,6 +9,7 @@ import pytest
 import quorate
 import quorate.blocking
 from quorate.primitives.types.log.handle import SAVE_EVERY, UNSAVED_LAG_WARNING
+from tests.helpers.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
 
@@ -37,6 +38,7 @@ def test_an_entry_that_is_never_finished_is_reported_once(quorate_url, caplog):
         entries = log.consume("c")
         slow.submit(next, entries).result()
         list(islice(entries, UNSAVED_LAG_WARNING + 4))
+        wait_until(lambda: caplog.records)  # The client's thread lets another thread log.
         assert caplog.text.count("cannot save a position past the entry 0") == 1
 
 

@@ -11,6 +11,7 @@ import pytest
 import quorate
 from quorate.blocking import Client
 from quorate.router.blocking.calls import Call
+from tests.helpers.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
 
@@ -109,4 +110,5 @@ def test_the_error_that_ends_a_listener_is_logged(client, caplog):
     entries = client.map("logged listener")
     entries.put("k", 1)
     error = client.submit(entries.keys().each, lambda _: 1 / 0).exception(60)
-    assert f"has ended, and gets no more items: {error!r}" in caplog.text
+    # The client's thread lets another thread log.
+    wait_until(lambda: f"has ended, and gets no more items: {error!r}" in caplog.text)
