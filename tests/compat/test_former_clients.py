@@ -86,7 +86,9 @@ def go_declarations(client):
     text = subprocess.check_output(["go", "doc", "-all", "."], cwd=client, text=True)
     for line in text[text.index("\nCONSTANTS\n") :].splitlines():
         code = " ".join(line.partition("//")[0].split())
-        if re.match("(const|func|type|var) ", line):
+        if line.startswith("const Version = "):  # Each release changes its value.
+            yield "const Version"
+        elif re.match("(const|func|type|var) ", line):
             yield (block := code)
         elif line.startswith("\t") and code:
             yield f"{block} {code}"
