@@ -30,11 +30,12 @@ LEVELS: Final = {
     "16af584d": 13,
     "09598317": 14,
     "6ef6b1d1": 15,
+    "a60e13cd3": 16,
 }
 """Their commits, each with the highest level that it knows."""
 RELEASES: Final = tuple(LEVELS)
 """The first one's clients and nodes state no range of versions."""
-VERSIONS: Final = {"1.0": "16af584d", "1.1": "09598317", "1.2": "6ef6b1d1"}
+VERSIONS: Final = {"1.0": "16af584d", "1.1": "09598317", "1.2": "6ef6b1d1", "1.3": "a60e13cd3"}
 """The releases that have a version number."""
 BELOW_LEVEL: Final = tuple(release for release, level in LEVELS.items() if level < LEVEL)
 """The releases that do not know today's feature level."""

@@ -24,27 +24,8 @@ from tests.time_limit import allow
 
 pytestmark = pytest.mark.cluster
 
-_SLOW, _DIFFERING = "tests/cluster/test_slow_machines.py", "tests/cluster/test_differing_machines.py"
-_STOPPED = "A slow call stopped its state machine for good."
-EXCEPTIONS: Final[dict[str, str]] = {
-    f"{_SLOW}::test_a_regular_expression_stops_its_machine_everywhere[raft]": _STOPPED,
-    f"{_SLOW}::test_a_regular_expression_stops_its_machine_everywhere[nopaxos]": _STOPPED,
-    f"{_SLOW}::test_a_node_off_the_main_thread_interrupts_a_loop": _STOPPED,
-    f"{_SLOW}::test_recover_gets_past_a_slow_call_in_the_log": (
-        "A recovery ran a slow call again, and stopped its state machine."
-    ),
-    f"{_DIFFERING}::test_a_machine_whose_replicas_differ_stops_with_an_alarm_and_others_go_on": (
-        "Replicas differed if a class read its node's environment, and the state machine stopped."
-    ),
-    f"{_DIFFERING}::test_an_error_in_a_timer_is_in_the_log": "Each replica logged a timer's error.",
-    "tests/postgres/test_sealed_standbys.py::"
-    "test_a_standby_with_other_code_exits_at_its_start_or_at_its_takeover": (
-        "A process with an edited class refused to start."
-    ),
-}
+EXCEPTIONS: Final[dict[str, str]] = {}
 """The ids of the release's tests that must fail now, each with the wrong result that was corrected."""
-ENDLESS: Final = (_DIFFERING,)
-"""Files whose exceptions wait for their wrong result without a timeout. Their tests get less time."""
 FORBIDS_ADDITIONS: Final = "tests/docs/test_api_page.py::test_the_api_page_describes_every_public_name"
 """This test does not run: the release's manual cannot describe names that came later."""
 
@@ -65,7 +46,7 @@ def tree(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return folder
 
 
-def python(tree: Path, code: Path, *arguments: str, **variables: str) -> int:
+def python(tree: Path, code: Path, *arguments: str) -> int:
     """Runs Python in ``tree``, with the package in ``code``. Returns its exit code."""
     # The release's tests run as in its own CI, whatever the seed and the options of this run.
     env = environment(
@@ -74,7 +55,6 @@ def python(tree: Path, code: Path, *arguments: str, **variables: str) -> int:
         PYTEST_ADDOPTS="",
         QUORATE_TEST_SEED="",
         QUORATE_TEST_TIMES="",
-        **variables,
     )
     with subprocess.Popen([sys.executable, *arguments], cwd=tree, env=env) as process:
         try:
@@ -97,8 +77,7 @@ def judge(tree: Path, file: str, code: Path, exceptions: dict[str, str]) -> None
             f"--junitxml={report}",
             f"--basetemp={folder}/tests",
         )
-        variables = {"QUORATE_TEST_SECONDS": f"{GUARD_S:.0f}"} if file in ENDLESS else {}
-        ended = python(tree, code, "-m", "pytest", *options, file, **variables)
+        ended = python(tree, code, "-m", "pytest", *options, file)
         cases = list(ElementTree.parse(report).iter("testcase"))
     failed = {
         f"{file}::{case.get('name')}" for case in cases if case.findall("failure") + case.findall("error")
