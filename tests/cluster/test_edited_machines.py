@@ -5,12 +5,12 @@ import subprocess
 import sys
 
 import pytest
+from tests.helpers.sealed import EDITED, ORDERS, PLAIN, REWORDED, SECOND
 
 import quorate.blocking
 from tests.helpers.devprocess import Dev, environment
 from tests.helpers.machine_hosts import some_hosts
 from tests.helpers.nodeprocess import refused
-from tests.helpers.sealed import EDITED, ORDERS, PLAIN, REWORDED, SECOND
 
 pytestmark = [pytest.mark.cluster, pytest.mark.slow]
 
