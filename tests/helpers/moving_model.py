@@ -11,7 +11,6 @@ from typing import Any
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
-from quorate.primitives.levels import LEVEL_OF_HOLDS
 from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, Revision
 from quorate.primitives.wire.limits import SESSION_TIMEOUT_MS_MAX
 from quorate.primitives.wire.position import REVISION_GAP
@@ -223,7 +222,7 @@ class MovingCluster(ModelCluster):
             return None
         cell = self.cell_of[decoded.slot]
         if not decoded.sequence:
-            assert isinstance(decoded, Command) and self.level >= LEVEL_OF_HOLDS
+            assert isinstance(decoded, Command)
             code = self._join(cell, decoded)
             self._count(group)
             return encode_answer(code, group.revision)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 import time
 
-from tests.models import former_moved_lease, membership, moved_lease, nopaxos, slot_move, takeover
+from tests.models import membership, moved_lease, nopaxos, slot_move, takeover
 from tests.models.explore import State, explore
 from tests.models.slot_move import Bounds
 
@@ -14,7 +14,7 @@ STATES_MAX = 3_000_000
 
 def main() -> int:
     """Returns 1 if a model has a fault, or is too large."""
-    moves, rules, former = slot_move.Rules(), membership.Rules(), former_moved_lease.Rules()
+    moves, rules = slot_move.Rules(), membership.Rules()
     models: dict[str, State] = {
         "one move, a cancellation, three leaders a group": slot_move.initial(moves, Bounds(1, 1, 3, 1, 1)),
         "one move, leaders with two attempts": slot_move.initial(moves, Bounds(1, 1, 2, 2, 1)),
@@ -23,7 +23,6 @@ def main() -> int:
         "three moves, a cancellation": slot_move.initial(moves, Bounds(3, 1, 1, 1, 1)),
         "a lease during five moves": moved_lease.initial(moved_lease.Rules(), 5, 2),
         "a lease during three moves, for longer": moved_lease.initial(moved_lease.Rules(), 3, 3),
-        "a lease during three moves below level 8": former_moved_lease.initial(former, 3, 5),
         "a takeover of a lock during five moves": takeover.initial(takeover.Rules(), 5, 2, holds_lock=True),
         "a first write after a takeover": takeover.initial(takeover.Rules(), 5, 0, holds_lock=False),
         "a single voter replaced twice": membership.initial(rules, {0}, {1}, {2}, terms=3, entries=9),

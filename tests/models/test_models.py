@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.models import former_moved_lease, membership, moved_lease, nopaxos, slot_move, takeover
+from tests.models import membership, moved_lease, nopaxos, slot_move, takeover
 from tests.models.explore import State, explore
 from tests.models.slot_move import Bounds
 
@@ -44,17 +44,6 @@ def test_a_client_whose_messages_arrive_keeps_its_lock_while_the_slot_returns_ag
 @pytest.mark.parametrize("rule", moved_lease.Rules._fields)
 def test_each_rule_of_leases_in_moved_slots_is_needed(rule: str) -> None:
     assert explore(moved_lease.initial(moved_lease.Rules(**{rule: False}), 2, 2)).fault
-
-
-@pytest.mark.long("seeds")
-def test_a_client_never_believes_in_a_lock_that_was_released_during_moves_below_level_8() -> None:
-    _without_fault(former_moved_lease.initial(former_moved_lease.Rules(), 2, 4))
-
-
-@pytest.mark.long("planted-bugs")
-@pytest.mark.parametrize("rule", former_moved_lease.Rules._fields)
-def test_each_rule_of_leases_in_moved_slots_is_needed_below_level_8(rule: str) -> None:
-    assert explore(former_moved_lease.initial(former_moved_lease.Rules(**{rule: False}), 2, 4)).fault
 
 
 @pytest.mark.parametrize("holds_lock", [True, False])

@@ -12,17 +12,15 @@ import pytest
 
 from quorate.primitives.errors import Code, SessionLost
 from quorate.primitives.handles.reference import Reference
-from quorate.primitives.levels import LEVEL_OF_HOLDS
 from quorate.primitives.types.counter.machine import Op as CounterOp
 from quorate.primitives.types.counter.machine import QueryOp as CounterQuery
 from quorate.primitives.types.lock.machine import Op as LockOp
 from quorate.primitives.types.lock.machine import QueryOp as LockQuery
 from quorate.primitives.types.map.machine import Op as MapOp
 from quorate.primitives.wire.codec import encode_key, encode_value
-from quorate.primitives.wire.ids import GROUP_SLOT, GroupId
+from quorate.primitives.wire.ids import GroupId
 from quorate.primitives.wire.records import Command
 from quorate.router.session.calls import Call
-from quorate.router.session.delivery.former_moves import MOVED_SLOTS_KEPT_MAX
 from quorate.router.session.leasing.leases import SlotLease
 from quorate.router.session.network.connections import REFRESH_MS
 from quorate.router.session.settings import SessionSettings
@@ -36,17 +34,6 @@ pytestmark = pytest.mark.slow
 _NUMBER = struct.Struct(">q")
 _U64 = struct.Struct(">Q")
 SHORT = SessionSettings(timeout_ms=1000, idle_ms=3000)
-
-
-@pytest.fixture(autouse=True, params=[LEVEL_OF_HOLDS - 1, LEVEL_OF_HOLDS], ids="level {}".format)
-def level(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> int:
-    """The level of new clusters: slots join the client's registration, or bring their own."""
-    monkeypatch.setattr("tests.helpers.router_model.LEVEL", request.param)
-    return request.param
-
-
-without_joins = pytest.mark.parametrize("level", [LEVEL_OF_HOLDS - 1], indirect=True)
-with_joins = pytest.mark.parametrize("level", [LEVEL_OF_HOLDS], indirect=True)
 
 
 def cell_of(driver: Driver, ref: Reference) -> Cell:
@@ -284,34 +271,6 @@ def stay_beside(driver: Driver, ref: Reference, ms: int) -> None:
         driver.pass_ms(50)
 
 
-@without_joins
-@pytest.mark.long("seeds", but_first=True)
-@pytest.mark.parametrize("away_ms", range(2500, 6001, 250))
-@pytest.mark.parametrize("earlier", [1, 3])
-def test_a_slot_that_returns_after_a_long_time_costs_a_lock_only_while_the_clients_row_there_expires(
-    away_ms: int, earlier: int
-) -> None:
-    """The client stays registered, but holds nothing while the slot is away. The group has the answer to a
-    single earlier command, and has forgotten the first of several."""
-    driver, ref, other = a_slot_beside_a_lock()
-    cluster, cell, home = driver.cluster, cell_of(driver, other), cell_of(driver, ref).owner
-    for _ in range(earlier):
-        driver.wait(add(driver, other))
-    cluster.move(cell, next_group(cell))
-    driver.wait(driver.query(other, CounterQuery.GET, []))
-    stay_beside(driver, ref, away_ms)
-    _, lease = acquired(driver, ref)
-    has_expired = not any(one.is_alive for one in cell.leases.values())
-    assert has_expired == (away_ms > 4000) or 3500 <= away_ms <= 4500
-    cluster.move(cell, home.id)
-    answers = driver.wait(*(add(driver, other) for _ in range(3)))
-    assert [_NUMBER.unpack(answer.result)[0] - earlier for answer in answers] == [2, 3, 4]
-    if has_expired or away_ms < SHORT.idle_ms:
-        assert lease.clock.is_alive(driver.now_ms) and not driver.lost
-    own = cluster.lease_of(driver.core.session_id, home.id, lease.clock.number, GROUP_SLOT)
-    assert lease.clock.is_alive(driver.now_ms) == (own is not None and own.is_alive), "the group agrees"
-
-
 def test_a_client_keeps_its_lock_when_a_slot_returns_for_the_second_time() -> None:
     driver, ref, other = a_slot_beside_a_lock()
     cluster, cell, home = driver.cluster, cell_of(driver, other), cell_of(driver, ref).owner
@@ -367,27 +326,6 @@ def test_a_client_loses_nothing_when_a_slot_returns_to_another_group_that_gave_t
     driver.cluster.move(cell, target.id)
     driver.wait(add(driver, other))
     assert number(driver, other) == 5
-    assert lease.clock.is_alive(driver.now_ms) and not driver.lost
-
-
-@without_joins
-def test_a_client_keeps_its_lock_when_more_slots_leave_and_return_than_it_keeps_alive() -> None:
-    cluster = MovingCluster(groups=2, cells=4)
-    cluster.moving[GroupId(2)].revision = 100_000  # The groups give different session numbers.
-    driver = Driver(cluster, settings=SHORT)
-    ref, counters = lock("l"), [counter(f"c{at}") for at in range(5 * MOVED_SLOTS_KEPT_MAX)]
-    _, lease = acquired(driver, ref)
-    driver.wait(*(add(driver, at) for at in counters))
-    home = cell_of(driver, ref).owner
-    cell = next(one for one in cluster.cells if one.owner is home and one is not cell_of(driver, ref))
-    moved = [at for at in counters if cell_of(driver, at) is cell]
-    assert len({at.primitive.slot for at in moved}) > MOVED_SLOTS_KEPT_MAX
-    cluster.move(cell, 3 - home.id)
-    driver.wait(add(driver, moved[0]))
-    driver.pass_ms(3 * SHORT.timeout_ms)
-    cluster.move(cell, home.id)
-    answers = driver.wait(*(add(driver, at) for at in moved[1:]))
-    assert {_NUMBER.unpack(answer.result)[0] for answer in answers} == {2}
     assert lease.clock.is_alive(driver.now_ms) and not driver.lost
 
 
@@ -563,28 +501,12 @@ def test_a_lock_keeps_the_registration_alive_whose_number_it_shares() -> None:
     assert answer is not None and answer.code == Code.OK, "the group agrees that it was held"
 
 
-@without_joins
-def test_a_client_that_registers_anew_first_gives_up_a_lock_under_the_former_number() -> None:
-    driver, (_, _, lease), other = a_lock_under_a_shared_number()
-    assert other.primitive is not None
-    own = driver.core.slot_lease(other.primitive.slot)
-    assert own is not None and own.clock is not lease.clock
-    own.clock.lose()
-    driver.pass_ms(SHORT.timeout_ms)
-    assert lease.clock.is_alive(driver.now_ms)
-    call = add(driver, other)
-    driver.run(lambda: call.done)
-    assert not lease.clock.is_alive(driver.now_ms)
-    assert lease.clock in driver.lost
-
-
 def holder(driver: Driver, ref: Reference) -> bytes:
     """What the group says of the lock's holder; empty if it is free."""
     (answer,) = driver.wait(driver.query(ref, LockQuery.HOLDER, []))
     return answer.result
 
 
-@with_joins
 @pytest.mark.long("seeds", but_first=True)
 @pytest.mark.parametrize("away_ms", [1100, 0, 600, 3500])
 def test_a_client_loses_nothing_while_hundreds_of_its_slots_return_again_and_again(away_ms: int) -> None:
@@ -603,7 +525,6 @@ def test_a_client_loses_nothing_while_hundreds_of_its_slots_return_again_and_aga
     assert {answer.code for answer in driver.wait(*releases)} == {Code.OK}, "the groups agree"
 
 
-@with_joins
 def test_a_client_renews_one_lease_in_each_group_and_leaves_nothing_else_behind() -> None:
     cluster = MovingCluster()
     driver = Driver(cluster, settings=SHORT)
@@ -627,7 +548,6 @@ def a_lock_that_moves_to_another() -> tuple[Driver, Held, Held]:
     return driver, held[0], staying
 
 
-@with_joins
 @pytest.mark.parametrize("is_applied", [False, True])
 def test_a_slot_that_cannot_join_in_time_is_freed_and_costs_nothing_else(
     monkeypatch: pytest.MonkeyPatch, is_applied: bool
@@ -649,7 +569,6 @@ def test_a_slot_that_cannot_join_in_time_is_freed_and_costs_nothing_else(
     acquired(driver, moved.ref)
 
 
-@with_joins
 def test_a_client_that_registers_anew_ends_nothing_that_came_without_its_knowledge() -> None:
     driver, moved, staying = a_lock_that_moves_to_another()
     staying.lease.clock.lose()
@@ -659,7 +578,6 @@ def test_a_client_that_registers_anew_ends_nothing_that_came_without_its_knowled
     assert moved.lease.clock.is_alive(driver.now_ms) and holder(driver, moved.ref)
 
 
-@with_joins
 def test_the_time_left_of_a_lease_never_shrinks_when_its_slot_joins() -> None:
     for phase_ms in (0, 50, 125):
         driver = Driver(MovingCluster(), settings=SHORT)
@@ -677,7 +595,6 @@ def test_the_time_left_of_a_lease_never_shrinks_when_its_slot_joins() -> None:
             driver.step()
 
 
-@with_joins
 def test_what_a_caller_begins_to_hold_just_after_the_move_is_kept() -> None:
     driver, ref = Driver(MovingCluster(), settings=SHORT), lock("l")
     acquired(driver, ref)[1].release()
@@ -687,19 +604,6 @@ def test_what_a_caller_begins_to_hold_just_after_the_move_is_kept() -> None:
     lease.hold()
     driver.pass_ms(3 * SHORT.timeout_ms)
     assert lease.clock.is_alive(driver.now_ms) and holder(driver, ref)
-
-
-@without_joins
-@pytest.mark.long("seeds", but_first=True)
-@pytest.mark.parametrize("seed", range(10 * TIMES))
-def test_a_client_loses_nothing_when_the_level_rises_while_its_slots_move(seed: int) -> None:
-    driver = Driver(MovingCluster(cells=6), seed=seed, delay_ms=(1, 8))
-    held = [acquired(driver, lock(f"l{at}")) for at in range(4)]
-    driver.at(300 + 100 * (seed % 10), lambda: setattr(driver.cluster, "level", LEVEL_OF_HOLDS))
-    assert count_while_slots_move(driver, seed, calm_ms=0) == 0
-    driver.pass_ms(30_000)
-    assert all(lease.clock.is_alive(driver.now_ms) for _, lease in held) and not driver.lost
-    assert all(holder(driver, lock(f"l{at}")) for at in range(4))
 
 
 @pytest.mark.parametrize("seed", range(2 * TIMES))
@@ -874,9 +778,7 @@ def test_a_new_client_loses_nothing_while_the_slots_of_its_first_commands_move(s
 
 @pytest.mark.long("seeds", but_first=True)
 @pytest.mark.parametrize("seed", range(4 * TIMES))
-def test_each_command_counts_once_in_slots_that_return_before_or_after_its_row_expired(
-    seed: int, level: int
-) -> None:
+def test_each_command_counts_once_in_slots_that_return_before_or_after_its_row_expired(seed: int) -> None:
     settings = SessionSettings(timeout_ms=1500, idle_ms=400)
     driver = Driver(MovingCluster(cells=6), seed=seed, settings=settings, delay_ms=(1, 8))
 
@@ -887,4 +789,4 @@ def test_each_command_counts_once_in_slots_that_return_before_or_after_its_row_e
 
     stay_registered()
     unknown = count_while_slots_move(driver, seed, calm_ms=2000)
-    assert not (unknown or driver.lost) or level < LEVEL_OF_HOLDS
+    assert not (unknown or driver.lost)
