@@ -4,6 +4,6 @@
 - ``verify/``: simulators, faults on real processes, workloads and the checker
 - ``load/``: benchmarks of Quorate and other systems
 
-The modules are internal, but the programs are public: ``python -m quorate.bench.NAME``. See
+Each module beside them is a public program, ``python -m quorate.bench.NAME``. Its names are internal. See
 ``docs/develop/benchmarks.md`` and ``docs/develop/testing.md``.
 """

@@ -13,7 +13,6 @@ from multiprocessing.connection import Connection
 from typing import Final, NamedTuple
 
 import trio
-from hdrh.histogram import HdrHistogram
 
 from quorate.primitives.types.map.handle import Map
 from quorate.router.client.client import connect
@@ -82,9 +81,11 @@ def _main(url: str, callers: int, pause_seconds: float, pipe: Connection) -> Non
 
 class _Callers:
     def __init__(self, callers: int, pause_seconds: float) -> None:
+        from hdrh.histogram import HdrHistogram  # Imported late, so that a program can first check for it.
+
         self._callers: Final = callers
         self._pause_seconds: Final = pause_seconds
-        self._histogram = HdrHistogram(1, 60_000_000, 3)
+        self._histogram: Final = HdrHistogram(1, 60_000_000, 3)
 
     async def run(self, url: str, pipe: Connection) -> None:
         """Runs the writers, and answers each request on ``pipe`` with their latencies. Returns when the
@@ -95,9 +96,10 @@ class _Callers:
             for caller in range(self._callers):
                 nursery.start_soon(self._write, entries, caller)
             while await trio.to_thread.run_sync(_wait_for_request, pipe):
-                histogram, self._histogram = self._histogram, HdrHistogram(1, 60_000_000, 3)
+                histogram = self._histogram
                 p50, p99 = (histogram.get_value_at_percentile(percentile) / 1000 for percentile in (50, 99))
                 pipe.send((histogram.get_total_count(), p50, p99, histogram.get_max_value() / 1000))
+                histogram.reset()
             nursery.cancel_scope.cancel()
 
     async def _write(self, entries: Map, caller: int) -> None:

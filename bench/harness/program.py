@@ -63,8 +63,7 @@ class Program(argparse.ArgumentParser):
 
 def require_module(name: str, module: str, extra: str) -> None:
     """Exits with a one-line message if ``module`` is missing. ``extra`` is the Quorate extra that installs
-    it. Call this function in a package's ``__init__.py``, so that it runs before any submodule tries to
-    import ``module``."""
+    it. If a package imports ``module`` at its top, call this function in its ``__init__.py``."""
     if find_spec(module) is None:
         raise SystemExit(f"quorate.bench.{name} needs the module {module}; {format_install_hint(extra)}")
 

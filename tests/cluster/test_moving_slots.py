@@ -12,7 +12,7 @@ import pytest
 import trio
 
 import quorate
-from quorate.bench.verify.holding.__main__ import change_groups
+from quorate.bench.holding import change_groups
 from quorate.bench.verify.holding.holders import Holders
 from quorate.ops.cli.common import administer
 from quorate.router.session.settings import SessionSettings

@@ -70,8 +70,7 @@ def test_every_path_and_program_on_the_page_exists() -> None:
         assert find_spec(module) is not None, path
         assert not name or hasattr(import_module(module), name), path
     programs = re.findall(r"`(\w+)`", PAGE.partition("`NAME` is")[2].partition("\n\n")[0])
-    assert programs
-    assert [name for name in programs if find_spec(f"quorate.bench.{name}.__main__") is None] == []
+    assert programs == sorted(path.stem for path in ROOT.glob("bench/[!_]*.py"))
 
 
 def test_every_entry_point_is_on_the_page() -> None:

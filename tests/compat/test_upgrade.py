@@ -10,7 +10,7 @@ import pytest
 from quorate import blocking
 from quorate.bench.harness.nodes.cluster import NAMES
 from quorate.bench.harness.nodes.process import NodeProcess
-from quorate.bench.verify.holding.__main__ import change_groups
+from quorate.bench.holding import change_groups
 from quorate.bench.verify.holding.holders import Holders
 from quorate.primitives.errors import UpgradeNeeded
 from quorate.primitives.levels import LEVEL, LEVEL_MIN

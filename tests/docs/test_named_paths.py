@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from quorate._former_paths import PACKAGES
 from quorate.bench.load.runs import registry
 from quorate.bench.verify.processes.faults import REGISTRY
 from quorate.bench.verify.processes.planning import FAULT_NAMES
@@ -45,8 +44,7 @@ def missing(text: str) -> set[str]:
     created = {*CREATED.findall(text), "first.py"}
     targets = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(encoding="utf-8"), re.MULTILINE))
     named = (name.removeprefix("quorate.") for name in MODULE.findall(code) if not name.endswith(".NAME"))
-    today = (re.sub(r"^bench\.\w+", lambda found: PACKAGES.get(found[0], found[0]), name) for name in named)
-    modules = [name.replace(".", "/") for name in today]
+    modules = [name.replace(".", "/") for name in named]
     return {
         *(path for path in set(PATH.findall(code)) - created if not (ROOT / path.rstrip(".")).exists()),
         *(set(SOURCE.findall(code)) - SOURCES - created),

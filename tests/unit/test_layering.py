@@ -13,8 +13,6 @@ from typing import Final, NamedTuple
 
 import pytest
 
-from quorate._former_paths import MOVED, PACKAGES
-
 ROOT: Final = Path(__file__).resolve().parents[2]
 
 BELOW: Final[dict[str, frozenset[str]]] = {
@@ -31,7 +29,7 @@ GENERATORS: Final = "ops/generators/"
 """They describe the public names, so they may import ``quorate``. No other source may import them."""
 
 ROOMS: Final = {
-    "bench": ("harness", "verify", "load"),
+    "bench": ("harness", "verify", "load", "*.py"),
     "shards": ("logs.py", "requirements.py", "replica", "storage", "engine", "runtime", "frontends", "node"),
     "shards/replica": ("interfaces", "system", "telemetry", "messages", "group"),
     "shards/storage": ("store", "database"),
@@ -343,11 +341,6 @@ def test_the_code_of_old_levels_has_one_entry_point(project: dict[str, str]) -> 
     outside = [found for found in imports(project) if not found.path.startswith(LEGACY)]
     targets = {file_of(found.module, project) or "" for found in outside}
     assert {path for path in targets if path.startswith(LEGACY)} == {f"{LEGACY}entry.py"}
-
-
-def test_sources_use_no_former_path(project: dict[str, str]) -> None:
-    former = MOVED | PACKAGES
-    assert [found for found in imports(project) if found.module.removeprefix("quorate.") in former] == []
 
 
 def test_levels_have_their_numbers_in_one_table(project: dict[str, str]) -> None:

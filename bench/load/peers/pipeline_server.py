@@ -27,7 +27,7 @@ def start_pipeline(directory: Path, nodes: int) -> Servers:
 def command(data: Path, port: int, followers: list[int] | None = None) -> list[str]:
     """Returns the command line of a node. The node is a follower if ``followers`` is None. Otherwise it is
     the leader, and ``followers`` lists the followers' ports."""
-    base_command = bench_command("peers.pipeline", "--directory", str(data), "--port", f"{port}")
+    base_command = bench_command("load.peers.pipeline", "--directory", str(data), "--port", f"{port}")
     return (
         base_command if followers is None else [*base_command, "--followers", ",".join(map(str, followers))]
     )

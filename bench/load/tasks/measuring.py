@@ -62,7 +62,7 @@ def measure(url: str, tasks: int, directory: Path) -> Round:
         try:
             publish(task, WARM_UP_TASKS)
             publish_seconds = publish(task, tasks)
-            command = bench_command("tasks.app", url, str(file))
+            command = bench_command("load.tasks.app", url, str(file))
             worker.start("worker", command, {**os.environ, "C_FORCE_ROOT": "1"})
             run_times = [ran for _, ran in wait_for_times(tasks + 1)]
             publish(task, tasks)

@@ -27,7 +27,9 @@ async def delayer(network: Network, name: str, least_s: float, most_s: float) ->
     """Runs ``delaying.py`` in a node's network namespace during a ``with`` block. It delays the packets in
     the netfilter queue ``QUEUE``. Raises :class:`ClusterFailed`."""
     options = "--queue", str(QUEUE), "--least", f"{least_s}", "--most", f"{most_s}"
-    async with running(network.command(name, *bench_command("processes.delaying", *options))) as process:
+    async with running(
+        network.command(name, *bench_command("verify.processes.delaying", *options))
+    ) as process:
         if process.stdout is None or not await process.stdout.receive_some():
             raise ClusterFailed("this host cannot delay packets: it has no netfilter queues")
         yield

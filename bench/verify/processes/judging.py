@@ -38,7 +38,7 @@ def _judge_in_subprocess(path: Path) -> dict[str, Any]:
         return {**verdict, "text": "there is no history", "seconds": 0.0}
     try:
         done = subprocess.run(
-            bench_command("processes.judging", str(path)),
+            bench_command("verify.processes.judging", str(path)),
             capture_output=True,
             text=True,
             check=False,

@@ -195,7 +195,7 @@ async def under_load(
     ``pause`` is the mean time between a caller's calls, in seconds. If ``has_limits`` is true, some calls
     have timeouts. ``prefix`` is a wrapper command that is put before the clients' command line."""
     command = bench_command(
-        "processes.client",
+        "verify.processes.client",
         "--url",
         url,
         "--directory",

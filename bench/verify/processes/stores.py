@@ -104,7 +104,7 @@ async def _mount_slow_disk(cluster: Cluster, name: str, mount: Path, nursery: tr
     directory = cluster.directory / f"disk-of-{name}"
     directory.mkdir()
     log = cluster.directory / f"disk-{name}.log"
-    disk = Disk(mount, await spawn(bench_command("processes.slowfs", str(directory), str(mount)), log))
+    disk = Disk(mount, await spawn(bench_command("verify.processes.slowfs", str(directory), str(mount)), log))
     with trio.move_on_after(10):
         await nursery.start(disk.read)
         return disk

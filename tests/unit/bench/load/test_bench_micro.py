@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.bench.load.micro.__main__ import STEPS, measure_microseconds
+from quorate.bench.micro import STEPS, measure_microseconds
 
 pytestmark = pytest.mark.long("laboratory")
 

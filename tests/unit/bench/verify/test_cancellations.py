@@ -15,8 +15,8 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from quorate.bench.verify.cancellations import __main__ as cancellations
-from quorate.bench.verify.cancellations.__main__ import CancellationRun, Tally
+from quorate.bench import cancellations
+from quorate.bench.cancellations import CancellationRun, Tally
 from quorate.bench.verify.workloads.histories import HistoryViolation
 from quorate.primitives.host.requests import OPERATIONS
 from quorate.primitives.wire.records import Kind, Type, decode_command

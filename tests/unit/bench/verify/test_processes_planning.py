@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.bench.verify.processes.__main__ import parser, run
+from quorate.bench.processes import parser, run
 from quorate.bench.verify.processes.faults import REGISTRY
 from quorate.bench.verify.processes.gap import Trial, _analyse
 from quorate.bench.verify.processes.network import CannotRun

@@ -20,8 +20,8 @@ from typing import Final
 from quorate.bench.harness.arguments import count, counts, option, say, show
 from quorate.bench.harness.program import Program
 from quorate.bench.load.ageing.uses import TYPE_WORKLOADS, fill
-from quorate.bench.load.names.__main__ import SESSION_TIMEOUT_S, anonymous_mib
 from quorate.bench.load.scenario.nodes import Nodes, start_nodes
+from quorate.bench.names import SESSION_TIMEOUT_S, anonymous_mib
 from quorate.router.client.client import connect
 
 ROUND_WRITES: Final = 2 * sum(use.elements for use in TYPE_WORKLOADS.values())

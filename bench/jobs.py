@@ -5,6 +5,8 @@ It fills three nodes, and runs one job after the other. For each job, it prints 
 loop and the number of elections. A round's length is the CPU time that the node's main thread has used since
 the previous round. One node leads all groups, so all jobs run on that node, and only an election can move a
 leadership. Exits with code 1 if a round takes over 100 ms, or if there is an election.
+
+The times come from the nodes' logs: with ``--log-level debug``, a node logs each round of 10 ms or more.
 """
 
 from __future__ import annotations

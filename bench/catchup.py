@@ -11,7 +11,7 @@ import time
 
 from quorate.bench.harness.arguments import option, show
 from quorate.bench.harness.background import BackgroundWriters
-from quorate.bench.harness.program import Program
+from quorate.bench.harness.program import Program, require_module
 from quorate.bench.load.scenario.nodes import (
     ABSENT_NODE,
     ALLOWED_LAG,
@@ -52,6 +52,7 @@ def run(arguments: argparse.Namespace) -> None:
 
 def main() -> None:
     """Runs the command line."""
+    require_module("catchup", "hdrh", "bench")
     program = Program("catchup", __doc__)
     option(program, "--entries", "entries written while the node is away", type=int, default=200_000)
     option(program, "--value-bytes", "size of their values", type=int, default=500)

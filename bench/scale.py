@@ -12,7 +12,7 @@ from statistics import median
 
 from quorate.bench.harness.arguments import count, counts, number, option, say
 from quorate.bench.harness.launcher import temporary_directory
-from quorate.bench.harness.program import Program
+from quorate.bench.harness.program import Program, require_module
 from quorate.bench.load.runs.registry import SUBJECTS
 from quorate.bench.load.runs.results import Shape
 from quorate.bench.load.runs.runner import OVERTIME_SECONDS, CostObserver, run_load
@@ -45,6 +45,7 @@ def measure(subject: Subject, shape: Shape, share: float, seconds: float) -> flo
 
 def main() -> None:
     """Measures, and prints a table."""
+    require_module("scale", "hdrh", "bench")
     program = Program("scale", __doc__)
     option(program, "--subjects", "as for quorate bench run", default="quorate,etcd-native")
     option(program, "--nodes", "sizes of the clusters", type=counts, default="3,6,9")

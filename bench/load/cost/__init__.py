@@ -1,1 +1,0 @@
-"""Measures the CPU time that calls cost a client program, compared with redis-py."""

@@ -1,1 +1,0 @@
-"""Plans a cluster with very many nodes, without starting it."""
