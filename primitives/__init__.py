@@ -7,7 +7,7 @@
 - ``transactions/``: the client's side of transactions, which uses the handles of several types
 - ``wire/``: the formats and limits that both sides use
 - ``host/``: runs the state machines of a Raft group
-- ``registry.py``: one line for each type; ``levels.py``: one line for each feature that needs a feature level
+- ``registry.py``: one line for each type; ``levels.py``: the feature levels that this release supports
 - ``errors.py``: the errors that users see; ``public.py``: gives classes their public module names
 - ``process_local.py``: values that a forked process must not use
 - ``version.py``: Quorate's version. It is here because every program imports this package

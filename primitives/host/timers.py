@@ -105,22 +105,20 @@ class Timers:
         self._on_timer_added(handle)
         return handle
 
-    def arm_user_timer(
-        self, deadline_ms: int, revision: int, target: bytes, payload: bytes, owner: bytes = b""
-    ) -> bytes:
+    def arm_user_timer(self, deadline_ms: int, revision: int, target: bytes, payload: bytes) -> bytes:
         """Creates a timer for a user's state machine, and returns the timer's key.
 
         :meth:`arm` builds keys from a group-wide counter. But a user's code may diverge and create different
         timers on different replicas, which would then shift the keys of all other timers. So this key is
         built from the command's ``revision``, and the counter does not change.
 
-        The key ends with ``owner``. Without it, keys could collide in two ways. The end of a session calls
+        The key ends with ``target``. Without it, keys could collide in two ways. The end of a session calls
         several state machines at the same revision, so they could overwrite each other's timers. And the key
         of an imported timer could equal a new key.
         """
         write_index = min(len(self._undo), (1 << _WRITES_BITS) - 1)
         number = _USER_TIMER_BIT | (revision & (1 << _REVISION_BITS) - 1) << _WRITES_BITS | write_index
-        handle = _HANDLE.pack(deadline_ms, number) + owner
+        handle = _HANDLE.pack(deadline_ms, number) + target
         self._table.put(handle, target + payload)
         self._on_timer_added(handle)
         return handle

@@ -1,10 +1,10 @@
 """Extends the leases of key spaces by a grace period after an outage.
 
 A client cannot renew a lease while the group has no leader, or its leader is frozen or commits nothing. It
-also needs time to find the cluster again. So from feature level 9 on, each record that fires timers says how
-long its leader has served without such an outage. If there was an outage since a lease's last renewal, the
-lease's time to live starts again at the end of the outage. This happens when the lease's timer fires, so an
-election costs nothing for each lease.
+also needs time to find the cluster again. So each record that fires timers says how long its leader has
+served without such an outage. If there was an outage since a lease's last renewal, the lease's time to live
+starts again at the end of the outage. This happens when the lease's timer fires, so an election costs nothing
+for each lease.
 """
 
 from __future__ import annotations

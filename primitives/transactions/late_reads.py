@@ -2,7 +2,7 @@
 afterwards.
 
 A transaction's reads show one moment, or fail. So a late page counts only if the partition's history shows no
-change to the step's data between the transaction's revision and the page's. That works at any feature level.
+change to the step's data between the transaction's revision and the page's.
 """
 
 from __future__ import annotations

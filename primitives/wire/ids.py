@@ -47,4 +47,4 @@ CATALOG_ID: Final = PrimitiveId(SlotId(0), Revision(0))
 
 RESERVE_MARK: Final = b"rsrv"
 """A suffix that marks a session id. A session with this mark may use the reserved part of a quota. Every
-command carries the session id, so the mark reaches each leader, even through nodes of older releases."""
+command carries the session id, so the mark reaches each leader."""

@@ -28,7 +28,7 @@ NODE_FRAME_BYTES_MAX: Final = 2 * REQUEST_BYTES_MAX + ENVELOPE_BYTES_MAX
 """The maximum size of a frame that a node sends to a client. It exceeds the limit for clients, because an
 event may carry both a new and a previous value."""
 SHARED_FRAME_BYTES_MAX: Final = VALUE_BYTES_MAX + ENVELOPE_BYTES_MAX
-"""The maximum size of a frame that holds several requests or answers. Older releases reject larger frames."""
+"""The maximum size of a frame that holds several requests or answers."""
 PEER_FRAME_BYTES_MAX: Final = 8 << 20
 UNAUTHENTICATED_FRAME_BYTES_MAX: Final = 4 * 1024
 KEEPALIVE_LEASES_MAX: Final = 1000
@@ -43,8 +43,6 @@ into a frame."""
 ROWS_PER_COMMAND_MAX: Final = 1000
 ANSWERS_STORED_MAX: Final = 32_768
 """The maximum number of unacknowledged answers that a group stores for one session in one slot."""
-LEGACY_ANSWERS_STORED_MAX: Final = 1024
-"""The limit that applies instead of ``ANSWERS_STORED_MAX`` below feature level 12."""
 SESSIONS_PER_GROUP_MAX: Final = 100_000
 LARGE_BYTES: Final = 8 * 1024
 """A command of at least this size counts as large: a busy leader lets small commands overtake it, and its

@@ -2,8 +2,8 @@
 them all.
 
 The cluster knows such a primitive by its *full name*: the key, ``SEPARATOR`` and its own name. Ordinary names
-cannot contain control characters such as ``SEPARATOR``. So a name that was created before feature level 7 is
-never mistaken for a full name.
+cannot contain control characters such as ``SEPARATOR``. So an ordinary name is never mistaken for a full
+name.
 """
 
 from __future__ import annotations

@@ -467,8 +467,8 @@ def _dump_model(model: Any, form: _Form) -> Any:
 
 
 def _with_sorted_fields(value: Any, dump: Any, form: _Form) -> Any:
-    """Sorts the fields of each record in ``dump``, a model's dump, by name. Dicts keep their order. This
-    matches the form in which release 0.9.0 stores models."""
+    """Sorts the fields of each record in ``dump``, a model's dump, by name. Dicts keep their order. Stored
+    values have this form, and comparisons of values rely on it."""
     if type(dump) not in (dict, list, tuple):
         return dump
     if _is_model(type(value)) and isinstance(value, sys.modules["pydantic"].RootModel):

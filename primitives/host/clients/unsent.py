@@ -10,8 +10,7 @@ ignores it.
 A mark is stored as a row of the call's slot. So it survives leader changes and restarts, and snapshots and
 moves include it.
 
-Nothing here depends on the feature level: a slot may bring marks to a group whose entries still carry a lower
-level. Without marks, nothing here has an effect.
+Without marks, nothing here has an effect.
 """
 
 from __future__ import annotations

@@ -52,8 +52,7 @@ timers that the source has created, and the number of slots. The upper byte of t
 source's feature level. After the header comes one :data:`SLOT_TIME` for each slot. Last come the numbers of
 the sessions that have ended since they were staged."""
 LEVEL_SHIFT: Final = 24
-"""The bit position of the source's feature level in the last field of ``ACTIVATION``. Below level 5 that byte
-is 0, as in earlier releases."""
+"""The bit position of the source's feature level in the last field of ``ACTIVATION``."""
 SLOT_TIME: Final = struct.Struct(">HQ")
 
 _TIMERS: Final = host_prefix(GROUP_SLOT, HostTable.TIMER)

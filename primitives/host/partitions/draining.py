@@ -6,14 +6,14 @@ releases as before. The log entry that ends the last hold deletes the partition.
 
 A client that holds something for a while sends ATTEND, whose reply is deferred until the deletion begins. The
 client sends LET_GO when its program has released the grants, or when the time that the lease promised is
-over. Older clients send neither, and keep their grants until they release them, or delete the primitive
-themselves.
+over. A client that registers without the flag ``LETS_GO`` sends neither. It keeps its grants until it
+releases them, or deletes the primitive itself.
 
 If the primitive has contents, as a map does, the caller of a deletion waits until the deletion is done. The
-partitions of a map do not know who that caller is. So an older client that holds a grant and deletes the map
-would wait for itself forever. To prevent that, such a deletion waits for an older client at most
-``TIMEOUTS_WAITED`` times that client's session timeout. It waits for any other holder until that holder
-releases its grants.
+partitions of a map do not know who that caller is. So a client without the flag that holds a grant and
+deletes the map would wait for itself forever. To prevent that, such a deletion waits for that client at most
+``TIMEOUTS_WAITED`` times its session timeout. It waits for any other holder until that holder releases its
+grants.
 """
 
 from __future__ import annotations
@@ -111,8 +111,8 @@ class PartitionDrainer:
 
         The timer first notifies these sessions of the deletion, one batch each time it fires. A second phase
         follows if the primitive stores data besides grants, as a map does. In that phase, the timer checks
-        regularly for clients of older releases, which cannot be notified. Their grants are released by force
-        after a timeout.
+        regularly for clients without the flag ``LETS_GO``, which cannot be notified. Their grants are
+        released by force after a timeout.
         """
         _, step, target = TARGET_TIMER.unpack_from(payload)
         key = decode_target(target)

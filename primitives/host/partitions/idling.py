@@ -95,8 +95,8 @@ class IdleRemover:
 
     def begin_survey(self) -> None:
         """Starts a scan of the group's existing primitives. The scan gives each lock and election an idle
-        timer, which removes the primitive once it is unused. This runs once, when an upgrade reaches the
-        feature level that introduced these timers."""
+        timer, which removes the primitive once it is unused. A migration needs this for locks that
+        were created without such a timer."""
         context = self._execution.context
         self._tables.begin()
         if next(context.group_names().scan(), None) is not None:

@@ -147,13 +147,11 @@ class HostTable:
     see ``comparing.py``."""
     MARK: Final = 16
     """Maps a partition's address (``TARGET``) to a :class:`Mark`, which says whether the partition is
-    draining, held or idle. Used from feature level 8 on."""
+    draining, held or idle."""
     UNSENT: Final = 17
-    """Marks the calls whose reply was never sent. A key is the session number and the sequence number. Used
-    from feature level 13 on."""
+    """Marks the calls whose reply was never sent. A key is the session number and the sequence number."""
     RESERVATION: Final = 18
-    """Maps each attempt of a cross-group transaction to its prepared steps. This table and all tables with
-    higher numbers exist from feature level 14 on."""
+    """Maps each attempt of a cross-group transaction to its prepared steps."""
     DECISION: Final = 19
     """Maps each committed attempt of a cross-group transaction to the other slots that take part in it."""
     PARKED: Final = 20

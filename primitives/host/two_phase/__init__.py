@@ -15,8 +15,8 @@ to run a transaction is an *attempt* (``router/session/attempts.py``). The attem
 
 The transaction takes effect at COMMIT. At that moment, the transaction's data in all other slots are
 reserved, and no command, timer or linearizable read touches reserved data. So the history is strictly
-serializable. From level 16 on, data that the steps only read stay open to other readers. If the steps read a
-primitive that does not exist, its name is reserved, so that CREATE must wait.
+serializable. Data that the steps only read stay open to other readers. If the steps read a primitive that
+does not exist, its name is reserved, so that CREATE must wait.
 
 Requests that conflict wait at the leader (``shards/replica/group/conflicts.py``). All clients take slots in
 the same order, so waits form no cycle. There is one exception. Locks are taken last, so a cycle can form if a

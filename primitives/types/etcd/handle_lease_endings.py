@@ -1,7 +1,7 @@
 """Client calls that wait until a key space's lease has ended, and all its entries are removed.
 
 A command removes only a batch of a lease's entries, and timers remove the others. These calls poll until
-that is done, which works at every feature level of the cluster.
+that is done.
 """
 
 from __future__ import annotations

@@ -8,7 +8,7 @@ from typing import Any, Final, TypeVar
 
 import anyio
 
-from quorate.primitives.errors import CommandRefused, Compacted, TooLarge, Unavailable, UpgradeNeeded
+from quorate.primitives.errors import CommandRefused, Compacted, TooLarge, Unavailable
 from quorate.primitives.handles.handle import ClientPort, ReadLevel
 from quorate.primitives.handles.items import PagedIterator
 from quorate.primitives.handles.reference import Reference
@@ -137,7 +137,7 @@ class RangeReader:
                 except Compacted:
                     self._is_compacted = True
             return await self._query(_KEPT_QUERY_OPS[op], args, body)
-        except (Compacted, UpgradeNeeded) as error:  # Older releases do not keep compacted revisions.
+        except Compacted as error:
             raise self.mark_overtaken() from error
 
     def mark_overtaken(self) -> Compacted:
@@ -150,7 +150,7 @@ class RangeReader:
             return
         try:
             await self._command(Op.HOLD, [revision], b"")
-        except (UpgradeNeeded, CommandRefused):  # The next query says whether the revision is gone.
+        except CommandRefused:  # The next query says whether the revision is gone.
             self._command = None
         self._last_hold_s = anyio.current_time()
 

@@ -2,9 +2,8 @@
 
 A command may scan only a limited number of entries, and its answer must fit into a frame. A transaction that
 exceeds these limits is refused and changes nothing. The client then sends it again *bare*, without its reads,
-and ``handle_moments.py`` reads their results afterwards. From feature level 9 on, a bare transaction also
-carries *verdicts*, the results of its range checks as the client has computed them: see
-``machine_verdicts.py``.
+and ``handle_moments.py`` reads their results afterwards. A bare transaction also carries *verdicts*, the
+results of its range checks as the client has computed them: see ``machine_verdicts.py``.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ from typing import Any, Final, NamedTuple
 import anyio
 
 from quorate.primitives.backoff import RetryDelays
-from quorate.primitives.errors import CommandRefused, Overloaded, TooLarge, UpgradeNeeded
+from quorate.primitives.errors import CommandRefused, Overloaded, TooLarge
 from quorate.primitives.types.etcd.handle_reading import (
     Command,
     PageReader,
@@ -145,10 +144,7 @@ class Sender:
             )
         # The client itself evaluates checks that compare the values in a range. A command's limits count only
         # entries, so comparing their values in the cluster could read gigabytes.
-        supports_large, is_bare = (
-            True,
-            any(check.target == EtcdTarget.VALUE for check in list_range_checks(transaction)),
-        )
+        is_bare = any(check.target == EtcdTarget.VALUE for check in list_range_checks(transaction))
         if is_bare:
             body, is_large = _encode_checked(_strip_reads(transaction)), True
         pauses, waited_s = RetryDelays(PAUSE_S, PAUSE_S_MAX), 0.0
@@ -163,21 +159,15 @@ class Sender:
                         Op.TRANSACT_LARGE, QueryOp.READ_LARGE, args, full_body, is_read
                     )
                 return _decode_answer(transaction, answer, is_bare=is_bare)
-            except UpgradeNeeded:
-                if not is_large:
-                    raise
-                supports_large = is_large = False
             except CommandRefused as refused:
-                if is_large or not (
-                    supports_large and self._allows_many_steps and str(refused) == Refusal.TOO_MANY_STEPS
-                ):
+                if is_large or not (self._allows_many_steps and str(refused) == Refusal.TOO_MANY_STEPS):
                     raise
                 is_large = True
             except (TooLarge, Overloaded) as error:
                 if isinstance(error, Overloaded) and str(error) not in TRANSIENT_ERRORS:
                     raise
                 if not is_bare:
-                    body, is_bare, is_large = _encode_checked(_strip_reads(transaction)), True, supports_large
+                    body, is_bare, is_large = _encode_checked(_strip_reads(transaction)), True, True
                 elif isinstance(error, TooLarge) or waited_s > WAIT_S:
                     raise
                 else:

@@ -3,8 +3,8 @@
 All checks are evaluated first, including those of nested transactions. Then the steps run one after the
 other, and each sees what the earlier ones did. All their changes share one revision.
 
-From feature level 9 on there are *large* transactions, too. They have more steps, remove more ranges, and may
-come with verdicts on ranges that are too long to scan: see ``machine_verdicts.py``.
+There are *large* transactions, too. They have more steps, remove more ranges, and may come with verdicts on
+ranges that are too long to scan: see ``machine_verdicts.py``.
 """
 
 from __future__ import annotations
