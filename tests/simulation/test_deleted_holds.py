@@ -12,8 +12,8 @@ from quorate.ops.cli.common import administer
 from quorate.primitives.errors import SessionLost
 from quorate.primitives.handles.handle import Handle
 from quorate.primitives.handles.holding import Held
+from quorate.primitives.replicated.old_rules import FEW_ANSWERS_MAX
 from quorate.primitives.types.election.handle import Deposed
-from quorate.primitives.wire.limits import LEGACY_ANSWERS_STORED_MAX
 from quorate.router.client import holds
 from quorate.router.client.client import Client
 from quorate.router.session.settings import SessionSettings
@@ -271,7 +271,7 @@ def test_a_holder_of_many_locks_in_one_slot_can_acquire_more() -> None:
     async def story(world: Story) -> None:
         (client,) = await world.clients(1)
         shop = client.together("shop")
-        for number in range(LEGACY_ANSWERS_STORED_MAX):
+        for number in range(FEW_ANSWERS_MAX):
             await shop.lock(f"lock {number}").acquire()
         await trio.sleep(2)  # The holder attends.
         assert await shop.lock("one more").try_acquire() is not None

@@ -6,17 +6,14 @@ import pytest
 import trio
 
 from quorate.primitives.errors import Code, Unavailable
-from quorate.primitives.host.applier import Applier
-from quorate.primitives.host.levels import Levels
 from quorate.primitives.host.partitions.catalog import CatalogOp
-from quorate.primitives.registry import machines
 from quorate.primitives.types.id_generator import machine as id_generator_machine
 from quorate.primitives.types.id_generator.handle import IdGenerator
 from quorate.primitives.types.id_generator.machine import BLOCK_MAX, IdGeneratorMachine, Op, QueryOp
 from quorate.primitives.types.lock.machine import LockMachine
-from quorate.primitives.wire.ids import CATALOG_ID, GroupId, SlotId
+from quorate.primitives.wire.ids import CATALOG_ID
 from quorate.primitives.wire.records import U64, Type
-from tests.helpers.local_group import EPOCH, SLOTS_HERE, Group, OnePrimitive, Session, create, slot_of
+from tests.helpers.local_group import Group, OnePrimitive, Session, create, slot_of
 from tests.helpers.local_port import LocalPort
 
 
@@ -56,20 +53,6 @@ def test_a_new_generator_goes_on_behind_the_ids_of_a_deleted_one_of_its_name() -
     create(session, "i", LockMachine.TYPE)
     delete(LockMachine.TYPE)
     assert take(1) == 1006
-
-
-def test_a_generator_that_is_deleted_below_level_5_leaves_nothing() -> None:
-    """Nodes of earlier releases would begin at 1."""
-    group = Group()
-    group.applier = Applier(GroupId(1), group.rows, machines(), levels=Levels(4, 4))
-    group.applier.initialize([SlotId(slot) for slot in range(SLOTS_HERE)], EPOCH)
-    session = Session(group)
-    for _ in range(2):
-        slot, primitive = create(session, "i", IdGeneratorMachine.TYPE)
-        at = session.send(slot, primitive, 0, IdGeneratorMachine.TYPE, Op.TAKE, [7])
-        assert session.answers[slot, at].result == U64.pack(1)
-        args = ["", "i", IdGeneratorMachine.TYPE]
-        session.send(slot, CATALOG_ID, 0, Type.CATALOG, CatalogOp.DELETE, args)
 
 
 async def test_ids_are_unique_among_tasks_and_clients() -> None:

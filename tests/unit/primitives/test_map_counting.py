@@ -8,14 +8,11 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from quorate.primitives.errors import UpgradeNeeded
-from quorate.primitives.levels import LEVEL_OF_CLEARED_MEMBERS
 from quorate.primitives.replicated.entries import MEMBERS, SLICE_ROWS
 from quorate.primitives.types.map.handle import Added, Map
 from quorate.primitives.types.map.handle_waiting import KEYS_WATCHED_MAX
 from quorate.primitives.types.map.machine import Flag, MapMachine, Op
 from quorate.primitives.wire.codec import encode_key
-from quorate.primitives.wire.records import Marker, encode_entry, encode_marker
 from tests.helpers.local_group import Group, OnePrimitive
 from tests.helpers.local_port import LocalPort
 
@@ -34,10 +31,8 @@ def members(group: Group) -> int:
     return sum(key[14] == MEMBERS for key in group.state())
 
 
-@pytest.mark.parametrize("level", [LEVEL_OF_CLEARED_MEMBERS - 1, LEVEL_OF_CLEARED_MEMBERS])
-def test_a_session_that_ends_during_a_clear_leaves_members_behind_only_in_old_entries(level: int) -> None:
+def test_a_session_that_ends_during_a_clear_leaves_no_members_behind() -> None:
     one = OnePrimitive("m", MapMachine.TYPE)
-    one.group.applier.apply(encode_entry(one.group.now_ms, [encode_marker(Marker(b""))], level))
     (owner,) = one.sessions(1)
     for key in range(4 * SLICE_ROWS):
         assert one.do(owner, Op.ADD_ONCE_FOR, encode_key(key), encode_key("x"), 0, Flag.SESSION).code == 0
@@ -45,7 +40,7 @@ def test_a_session_that_ends_during_a_clear_leaves_members_behind_only_in_old_en
     owner.expire()
     for _ in range(100):
         one.group.fire()
-    assert (members(one.group) > 0) == (level < LEVEL_OF_CLEARED_MEMBERS)
+    assert members(one.group) == 0
 
 
 async def test_each_member_counts_once_for_each_key(m: Map) -> None:
@@ -108,18 +103,6 @@ async def test_a_time_to_live_is_set_by_one_command(m: Map, group: Group) -> Non
     assert group.applier.revision == before + 1
     assert (await m.get("a"), await m.ttl("a")) == ([1], 5)
     assert not await m.set_ttl("b", 5)
-
-
-async def test_a_time_to_live_is_set_in_a_cluster_that_lacks_the_command(group: Group) -> None:
-    class Older(LocalPort):
-        async def command(self, ref, op, *arguments, **options):
-            if op == Op.SET_TTL:
-                raise UpgradeNeeded("level 7")
-            return await super().command(ref, op, *arguments, **options)
-
-    m = Map(Older(group), "", "m")
-    await m.put("a", 1)
-    assert (await m.set_ttl("a", 5), await m.ttl("a"), await m.set_ttl("b", 5)) == (True, 5, False)
 
 
 async def test_an_increment_may_refuse_to_create_its_entry(m: Map) -> None:

@@ -28,14 +28,7 @@ from typing_extensions import TypeAliasType
 
 from quorate import TooLarge, Unreadable
 from quorate.primitives.handles.values import PLAIN, codec_of
-from quorate.primitives.wire.codec import (
-    canonicalize,
-    check_name,
-    decode_value,
-    encode_exact_key,
-    encode_key,
-    encode_value,
-)
+from quorate.primitives.wire.codec import canonicalize, check_name, decode_value, encode_key, encode_value
 
 pytestmark = pytest.mark.slow
 
@@ -454,10 +447,9 @@ def test_without_a_type_the_error_for_another_type_mentions_it(value: Any) -> No
             encode(value)
 
 
-@pytest.mark.parametrize("encode", [encode_value, encode_exact_key])
-def test_state_machines_refuse_subclasses_as_older_replicas_do(encode: Any) -> None:
+def test_state_machines_refuse_subclasses_in_values() -> None:
     with pytest.raises(TypeError):
-        encode(Job.REPORT)
+        encode_value(Job.REPORT)
 
 
 def test_a_program_loads_msgspec_only_for_a_type_and_never_pydantic() -> None:

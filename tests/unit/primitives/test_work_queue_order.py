@@ -5,7 +5,6 @@ import random
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.levels import LEVEL_OF_REQUEUE_AT_END
 from quorate.primitives.types.work_queue.machine import INFO, Op, QueryOp
 from quorate.primitives.types.work_queue.machine_tasks import LOST_MAX, REQUEUE_AFTER_ATTEMPTS
 from tests.helpers.chance import SEED, TIMES
@@ -38,14 +37,10 @@ def test_all_tasks_get_a_turn_however_they_fail(way, turns):
     assert INFO.unpack_from(one.ask(QueryOp.GET, 1).result)[5] == 0, "no session has it"
 
 
-@pytest.mark.parametrize(
-    ("way", "level"), [("at once", LEVEL_OF_REQUEUE_AT_END), ("pause", LEVEL_OF_REQUEUE_AT_END - 1)]
-)
-def test_a_task_keeps_its_place_without_a_pause_and_below_the_level(way, level):
+def test_a_task_keeps_its_place_without_a_pause():
     one = OneWorkQueue()
-    one.group.applier._levels.former = level
     one.submit(b"a", b"b")
-    assert {attempt(one, way) for _ in range(2 * REQUEUE_AFTER_ATTEMPTS)} == {b"a"}
+    assert {attempt(one, "at once") for _ in range(2 * REQUEUE_AFTER_ATTEMPTS)} == {b"a"}
 
 
 @pytest.mark.parametrize("seed", range(SEED, SEED + 5 * TIMES))

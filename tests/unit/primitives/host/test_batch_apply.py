@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from quorate.primitives.errors import Code
+from quorate.primitives.host.applier import ApplierLimits
 from quorate.primitives.host.rows.layout import HostTable, host_prefix
 from quorate.primitives.types.counter.machine import CounterMachine
 from quorate.primitives.types.counter.machine import Op as CounterOp
@@ -293,10 +294,11 @@ def test_a_waiting_command_whose_number_comes_again_in_a_batch_goes_on_waiting()
 
 
 @pytest.mark.long("scenarios", but_first=True)
-@pytest.mark.parametrize(("level", "most"), [(11, 1024), (12, ANSWERS_STORED_MAX)])
-def test_at_the_cap_the_rest_of_a_batch_is_refused_without_taking_numbers(level: int, most: int) -> None:
+@pytest.mark.parametrize("most", [1024, ANSWERS_STORED_MAX])
+def test_at_the_cap_the_rest_of_a_batch_is_refused_without_taking_numbers(most: int) -> None:
     stage = Stage(CounterMachine.TYPE)
-    stage.group.applier._levels.former = level
+    stage.group.limits = ApplierLimits(answers_stored_max=most)
+    stage.group.reload()
     left = 24
     full, rest = divmod(most - left, 60)
     for size in (*[60] * full, rest):

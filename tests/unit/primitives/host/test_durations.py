@@ -7,7 +7,6 @@ import pytest
 from quorate.primitives.errors import Code
 from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.host.rows.layout import HOST_TARGET
-from quorate.primitives.levels import LEVEL_OF_FULL_DURATIONS
 from quorate.primitives.types.log.machine import SLACK_DIVISOR
 from quorate.primitives.wire.transaction_records import decode_outcomes
 from tests.helpers.two_phase_stage import ONE, TWO, K, Stage
@@ -65,15 +64,13 @@ def commit(stage, *steps, is_prepared=True):
         return stage.catalog(CatalogOp.TRANSACT, [], steps)
     finish = stage.prepare(*steps)
     stage.group.advance(SLOW_MS)
-    stage.group.entry_level = LEVEL_OF_FULL_DURATIONS
     return finish()
 
 
-@pytest.mark.parametrize("way", ["one slot", "prepared", "prepared before the upgrade"])
+@pytest.mark.parametrize("way", ["one slot", "prepared"])
 @pytest.mark.parametrize(("name", "calls"), DURATIONS)
 def test_a_duration_counts_from_when_its_step_takes_effect(name, calls, way):
-    is_old = way == "prepared before the upgrade"
-    stage = Stage(name, level=LEVEL_OF_FULL_DURATIONS - is_old)
+    stage = Stage(name)
 
     def part(operation, args, body):
         revision = stage.group.applier.revision
@@ -83,7 +80,7 @@ def test_a_duration_counts_from_when_its_step_takes_effect(name, calls, way):
         stage.send(part(*earlier), stage.alice)
     assert commit(stage, part(*calls[-1]), is_prepared=way != "one slot").code == Code.OK
     slack_ms = MS // SLACK_DIVISOR if name == "log" else 0
-    assert time_left(stage) == [MS + slack_ms + 1 - (SLOW_MS if is_old else 0)]
+    assert time_left(stage) == [MS + slack_ms + 1]
 
 
 @pytest.mark.parametrize("is_prepared", [False, True])

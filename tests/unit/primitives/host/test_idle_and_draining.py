@@ -1,4 +1,4 @@
-"""Idle locks leave no rows, and deletions wait for holders, also those of former clients."""
+"""Idle locks leave no rows, and deletions wait for holders, also for clients that send no LET_GO."""
 
 from __future__ import annotations
 
@@ -7,21 +7,17 @@ from typing import Any
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.applier import Applier
-from quorate.primitives.host.levels import Levels
 from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.host.partitions.draining import CHECK_MS, TIMEOUTS_WAITED
-from quorate.primitives.host.partitions.idling import NAMES_PER_SLICE
-from quorate.primitives.levels import LEVEL_OF_HOLDS
 from quorate.primitives.types.election import machine as election_machine
 from quorate.primitives.types.lock import machine as lock_machine
 from quorate.primitives.types.map import machine as map_machine
 from quorate.primitives.types.read_write_lock import machine as read_write_lock_machine
 from quorate.primitives.wire.codec import encode_key, encode_value
-from quorate.primitives.wire.ids import CATALOG_ID, GroupId, PrimitiveId
+from quorate.primitives.wire.ids import CATALOG_ID, PrimitiveId
 from quorate.primitives.wire.limits import HISTORY_AGE_MS, IDLE_CHECK_INTERVAL_MS, LOCK_IDLE_MS
-from quorate.primitives.wire.records import U64, Answer, Marker, SessionOp, Type, encode_entry, encode_marker
-from tests.helpers.local_group import EPOCH, SLOTS_HERE, Group, Session, create
+from quorate.primitives.wire.records import U64, Answer, Type
+from tests.helpers.local_group import Group, Session, create
 
 LOCK, MAP = lock_machine.LockMachine.TYPE, map_machine.MapMachine.TYPE
 READ_WRITE = read_write_lock_machine.ReadWriteLockMachine.TYPE
@@ -41,7 +37,7 @@ TIMEOUT_MS = 10_000
 
 
 class Named:
-    """A pinned primitive as a session uses it. Sessions of these tests are those of former clients."""
+    """A pinned primitive as a session uses it. Sessions of these tests lack the flag ``LETS_GO``."""
 
     def __init__(self, session: Session, type: int, name: str = "it") -> None:
         self.session, self.type, self.name = session, type, name
@@ -81,13 +77,6 @@ def pass_time(group: Group, ms: int, step_ms: int = IDLE_CHECK_INTERVAL_MS) -> N
         group.advance(step_ms)
 
 
-def at_level_7() -> Group:
-    group = Group()
-    group.applier = Applier(GroupId(1), group.rows, group.machines, levels=Levels(7, 7))
-    group.applier.initialize(range(SLOTS_HERE), EPOCH)
-    return group
-
-
 @pytest.mark.parametrize("type", GIVE)
 def test_idle_primitives_leave_no_row_and_their_tokens_grow(type: int) -> None:
     group = Group()
@@ -120,29 +109,8 @@ def test_a_lock_stays_while_it_is_used_and_costs_no_timer_while_it_is_held(type:
     assert group.open(lock.id, type, slot=lock.slot).code == Code.UNKNOWN_PRIMITIVE
 
 
-def test_locks_of_former_levels_go_once_the_level_is_raised() -> None:
-    group = at_level_7()
-    who = Session(group)
-    idle = [Named(who, LOCK, f"order-{number}") for number in range(NAMES_PER_SLICE + 1)]
-    kept = [Named(who, LOCK).take(), Named(who, MAP, "map")]
-    assert group.applier.next_deadline_ms is None
-    group.applier.apply(encode_entry(group.now_ms, [encode_marker(Marker(b""))], LEVEL_OF_HOLDS))
-    group.settle()
-    pass_time(group, IDLE_CHECK_INTERVAL_MS + LOCK_IDLE_MS)
-    assert [one for one in idle + kept if knows(group, one.id)] == kept
-
-
-def test_below_level_8_a_deletion_frees_a_lock_at_once() -> None:
-    group = at_level_7()
-    holder, waiter = (Named(Session(group), LOCK).take() for _ in range(2))
-    at = holder.session.send(holder.slot, holder.id, 0, Type.SESSION, SessionOp.ATTEND, [])
-    assert holder.session.answers[holder.slot, at].code == Code.BAD_REQUEST
-    Named(Session(group), LOCK).delete()
-    assert waiter.answer is not None and waiter.answer[::2] == (Code.UNKNOWN_PRIMITIVE, b"")
-
-
 @pytest.mark.parametrize("type", GIVE)
-def test_a_former_client_keeps_what_is_deleted_until_it_releases(type: int) -> None:
+def test_a_client_without_let_go_keeps_what_is_deleted_until_it_releases(type: int) -> None:
     group = Group()
     holder, waiter = (Named(Session(group), type).take() for _ in range(2))
     deleted = Named(Session(group), type).delete()
@@ -160,7 +128,7 @@ def test_a_former_client_keeps_what_is_deleted_until_it_releases(type: int) -> N
 
 
 @pytest.mark.parametrize("type", TAKE)
-def test_a_former_client_lets_go_by_deleting(type: int) -> None:
+def test_a_client_without_let_go_lets_go_by_deleting(type: int) -> None:
     group = Group()
     holder = Named(Session(group), type).take()
     deleted = holder.delete()
@@ -168,7 +136,7 @@ def test_a_former_client_lets_go_by_deleting(type: int) -> None:
     assert not knows(group, holder.id)
 
 
-def test_a_former_leader_is_deposed_at_once() -> None:
+def test_a_leader_without_let_go_is_deposed_at_once() -> None:
     group = Group()
     leader = Named(Session(group), ELECTION).take()
     at = leader.session.send(leader.slot, leader.id, 0, ELECTION, election_machine.Op.ATTEND, [leader.token])
@@ -177,7 +145,7 @@ def test_a_former_leader_is_deposed_at_once() -> None:
     assert knows(group, leader.id)
 
 
-def test_the_deletion_of_a_map_waits_for_a_former_client_for_a_limited_time() -> None:
+def test_the_deletion_of_a_map_waits_for_a_client_without_let_go_for_a_limited_time() -> None:
     group = Group()
     Named(Session(group), MAP).take()
     deleter = Named(Session(group), MAP)

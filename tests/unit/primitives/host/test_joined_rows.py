@@ -11,7 +11,7 @@ import pytest
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_catalog_entry
-from quorate.primitives.levels import LEVEL_OF_HOLDS
+from quorate.primitives.levels import LEVEL
 from quorate.primitives.types.lock.machine import LockMachine
 from quorate.primitives.types.lock.machine import Op as LockOp
 from quorate.primitives.types.lock.machine import QueryOp as LockQuery
@@ -49,8 +49,8 @@ class Pair:
     """Two groups and slot 0, in which ``ME`` holds a lock under the number ``first``. The second replica of
     each group restarts after every entry."""
 
-    def __init__(self, level: int = LEVEL_OF_HOLDS) -> None:
-        self.level, self.epoch = level, 1
+    def __init__(self) -> None:
+        self.epoch = 1
         self.groups = [Group([0], 0), Group([1], 0)]
         self.deferred: list[tuple[int, int, int, bytes]] = []
         self._counts = count(1)
@@ -66,7 +66,7 @@ class Pair:
 
     def apply(self, record: bytes, group: Group | None = None) -> Answer | None:
         group = group or self.owner
-        first, second = [one.apply(encode_entry(1000, [record], self.level)) for one in group.replicas]
+        first, second = [one.apply(encode_entry(1000, [record], LEVEL)) for one in group.replicas]
         assert first == second, "replicas differ"
         group.replicas[1].flush()
         group.replicas[1].restart()
@@ -204,22 +204,12 @@ def test_a_join_without_an_incarnation_is_refused(incarnation: object) -> None:
     assert pair.join(pair.first, incarnation) == Code.BAD_REQUEST
 
 
-def test_a_join_below_its_level_changes_nothing() -> None:
-    pair = Pair(LEVEL_OF_HOLDS - 1)
-    pair.move()
-    own = pair.register()
-    assert pair.join(own, pair.first) != Code.OK
-    pair.expire_all_but(own)
-    assert not pair.is_held
-
-
-@pytest.mark.parametrize("level", [LEVEL_OF_HOLDS - 1, LEVEL_OF_HOLDS])
-def test_registering_anew_frees_nothing_of_a_closing_session_from_level_8_on(level: int) -> None:
-    pair = Pair(level)
+def test_registering_anew_frees_nothing_of_a_closing_session() -> None:
+    pair = Pair()
     pair.apply(encode_close(Close(ME, pair.first)))
     pair.register()
     own = pair.register()
-    assert pair.is_held == (level >= LEVEL_OF_HOLDS)
+    assert pair.is_held
     pair.expire_all_but(own)
     assert not pair.is_held and pair.acquire(own, 1).code == Code.OK
 

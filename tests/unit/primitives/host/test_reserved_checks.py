@@ -38,18 +38,13 @@ def test_a_checked_entry_ends_only_after_the_transaction(name, ending):
     assert stage.send(stage.part(name, "HAS_REVISION", K, 0)).code == Code.OK
 
 
-@pytest.mark.parametrize("level", [15, 16])
-def test_readers_share_only_the_reservations_of_level_16(level):
-    """A reservation keeps its mode when the level rises, and when the group reloads it."""
-    stage = Stage("map", level=level)
+def test_readers_share_a_reservation():
+    stage = Stage("map")
     check, write = stage.part("map", "HAS_REVISION", K, 0), stage.part("map", "PUT", K, body=ONE)
     finish = stage.prepare(check)
-    stage.group.entry_level = 16
     stage.group.reload()
     assert stage.send(write).code == Code.OUT_OF_ORDER
-    assert stage.catalog(CatalogOp.TRANSACT, [], [check], stage.bob).code == (
-        Code.OK if level == 16 else Code.OUT_OF_ORDER
-    )
+    assert stage.catalog(CatalogOp.TRANSACT, [], [check], stage.bob).code == Code.OK
     assert finish().code == Code.OK
     assert stage.send(write).code == Code.OK
 

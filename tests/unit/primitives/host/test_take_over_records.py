@@ -7,7 +7,7 @@ import pytest
 from quorate.primitives.errors import Code
 from quorate.primitives.host.clients import takeovers
 from quorate.primitives.host.clients.sessions import ENDED_COUNT_KEPT_MS
-from quorate.primitives.levels import LEVEL_OF_TAKEOVERS
+from quorate.primitives.levels import LEVEL
 from quorate.primitives.wire.limits import SESSION_TIMEOUT_MS_MAX
 from quorate.primitives.wire.records import (
     Close,
@@ -34,8 +34,8 @@ NOTHING = TakeoverResult(0, 0, [])
 class Scene(Stage):
     """``alice`` is the first generation of a session."""
 
-    def __init__(self, level=LEVEL_OF_TAKEOVERS):
-        super().__init__("lock", "counter", "group", level=level)
+    def __init__(self):
+        super().__init__("lock", "counter", "group")
         self.alice = Client(FIRST, self.group.register(FIRST).revision)
 
     def take_over(self, session_id=SECOND):
@@ -127,19 +127,16 @@ def test_a_prepared_write_does_not_delay_the_answer():
     assert scene.found().number == scene.alice.number
 
 
-def test_take_over_and_put_back_are_refused_below_their_level():
-    below, at = Scene(LEVEL_OF_TAKEOVERS - 1), Scene()
-    assert below.take_over().code == Code.UPGRADE_NEEDED
-    assert below.try_lock(below.alice) == Code.OK
-    assert below.send(below.part("group", "PUT_BACK", 1)).code == Code.BAD_REQUEST
-    assert at.send(at.part("group", "PUT_BACK", 1)).code == Code.CONDITION
+def test_put_back_needs_a_membership():
+    scene = Scene()
+    assert scene.send(scene.part("group", "PUT_BACK", 1)).code == Code.CONDITION
 
 
 @pytest.mark.interpreted
 def test_a_takeover_renews_a_lease_unless_its_expiry_is_proposed():
     led = Led()
     driver, origin, record = led.driver, Origin(NODE, 5, 1), encode_take_over(TakeOver(SECOND))
-    driver.applier.apply(encode_entry(0, [encode_register(Register(FIRST, 1, 1000))], LEVEL_OF_TAKEOVERS))
+    driver.applier.apply(encode_entry(0, [encode_register(Register(FIRST, 1, 1000))], LEVEL))
     (session,) = driver.applier.sessions
     driver.leases.on_registered(0, session.number, session.timeout_ms)
     led.outbox.counts.round_us = 500_000

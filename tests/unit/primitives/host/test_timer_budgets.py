@@ -1,4 +1,4 @@
-"""Timers that walk over large values stop at a budget from feature level 15 on, and never in older logs."""
+"""Timers that walk over large values stop at a budget."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ import pytest
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import ApplierLimits
 from quorate.primitives.host.rows.tables import FIRE_BYTES
-from quorate.primitives.levels import LEVEL_OF_BUDGETS
 from quorate.primitives.types.map.machine import MapMachine, Op
 from quorate.primitives.wire.codec import encode_key
 from quorate.primitives.wire.limits import HISTORY_AGE_MS, VALUE_BYTES_MAX
@@ -16,10 +15,9 @@ from tests.helpers.local_group import Group
 LARGE = bytes(VALUE_BYTES_MAX)
 
 
-def cleared(level, flush_every=7):
+def cleared(flush_every=7):
     """A group whose map has a backlog of large values to trim, and to release."""
     group = Group(limits=ApplierLimits(), flush_every=flush_every)
-    group.entry_level = level
     who = group.client()
     made = group.create(who, "large", MapMachine.TYPE)
     for key in range(40):
@@ -30,13 +28,9 @@ def cleared(level, flush_every=7):
     return group
 
 
-def test_an_entry_of_an_older_level_does_all_that_it_did():
-    assert cleared(LEVEL_OF_BUDGETS - 1).settle() == 1
-
-
 @pytest.mark.parametrize("ages_first", [False, True])
 def test_no_value_outlives_a_cleanup_in_slices(ages_first):
-    group, sizes = cleared(LEVEL_OF_BUDGETS), []
+    group, sizes = cleared(), []
     while (due_ms := group.applier.next_deadline_ms) is not None and due_ms <= group.now_ms:
         group.fire()
         sizes.append(group.applier.fired_work.size)
@@ -49,7 +43,7 @@ def test_no_value_outlives_a_cleanup_in_slices(ages_first):
 
 
 def test_flushes_do_not_change_where_timers_stop():
-    one, other = cleared(LEVEL_OF_BUDGETS, flush_every=0), cleared(LEVEL_OF_BUDGETS, flush_every=1)
+    one, other = cleared(flush_every=0), cleared(flush_every=1)
     assert one.settle() == other.settle()
     one.flush()
     assert one.rows.rows == other.rows.rows

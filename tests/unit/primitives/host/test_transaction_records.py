@@ -7,8 +7,7 @@ import random
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.levels import Levels
-from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments
+from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.host.requests import NAMES, OPERATIONS
 from quorate.primitives.host.rows.layout import HostTable
 from quorate.primitives.wire.ids import CATALOG_ID
@@ -25,8 +24,6 @@ from quorate.primitives.wire.transaction_records import (
     find_refusal_reason,
 )
 from tests.compat.any_arguments import Arguments
-from tests.compat.any_entries import Entries
-from tests.compat.apply_entries import Replica
 from tests.helpers.chance import TIMES
 from tests.helpers.local_group import Group, Session, create
 
@@ -149,16 +146,6 @@ def test_a_transaction_that_writes_too_many_rows_changes_nothing() -> None:
     assert slot.transact([submit] * 10).code == Code.OK
 
 
-def test_below_level_7_entries_know_neither_transactions_nor_names_that_lie_together() -> None:
-    made = Entries(0, Replica(levels=Levels(6, 6)), [])
-    made.run(1)
-    args, body = create_arguments("", "key\x1fname", 17, 0, None)
-    refused = made.command(made.sessions[0], CATALOG_ID, Type.CATALOG, CatalogOp.CREATE, args, body)
-    assert refused[::2] == (Code.BAD_REQUEST, b"the name has a control character, U+001F")
-    refused = made.command(made.sessions[0], CATALOG_ID, Type.CATALOG, CatalogOp.TRANSACT, [], b"x")
-    assert refused[::2] == (Code.BAD_REQUEST, b"unknown operation")
-
-
 def test_a_body_that_is_cut_or_changed_is_refused_or_decoded() -> None:
     parts = [Part(7, 16, 1, PartKind.GRANT, [b"\x03a"], b"\x01"), Part(9, 17, 1, PartKind.QUERY, [], b"")]
     body, chance = encode_parts(parts), random.Random(0)
@@ -192,11 +179,3 @@ def test_all_calls_of_a_transaction_use_the_same_partition() -> None:
     for length in range(1, len(body)):
         with pytest.raises(BadRecord, match="cut short"):
             decode_parts(body[:length])
-
-
-def test_below_level_13_an_entry_with_a_partition_is_no_transaction() -> None:
-    made = Entries(0, Replica(levels=Levels(12, 12)), [])
-    made.run(1)
-    body = encode_parts([Part(7, 16, 1, PartKind.COMMAND, [b"\x03a"], b"\x01", Partition(1, 2))])
-    refused = made.command(made.sessions[0], CATALOG_ID, Type.CATALOG, CatalogOp.TRANSACT, [], body)
-    assert refused[::2] == (Code.BAD_REQUEST, b"not a transaction")
