@@ -9,17 +9,18 @@ from quorate.primitives.errors import TooLarge
 from quorate.primitives.wire.codec import decode_key, decode_value, encode_key, encode_value, pack, unpack
 from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.records import (
+    COMPARE_HEADER,
     BadRecord,
     Close,
     Command,
     CommandBatch,
-    Compare,
     Delete,
     EndSession,
     Expire,
     FinishDeletion,
     Fire,
     Internal,
+    Kind,
     Marker,
     Open,
     Query,
@@ -31,7 +32,6 @@ from quorate.primitives.wire.records import (
     encode_batch,
     encode_close,
     encode_command,
-    encode_compare,
     encode_delete,
     encode_end_session,
     encode_entry,
@@ -106,7 +106,6 @@ _ENCODERS: Final[dict[type, Any]] = {
     Internal: encode_internal,
     Delete: encode_delete,
     FinishDeletion: encode_finish_deletion,
-    Compare: encode_compare,
     Unsent: encode_unsent,
 }
 _ID: Final = PrimitiveId(SlotId(3), Revision(9))
@@ -124,7 +123,7 @@ _RECORDS: Final = (
     encode_end_session(EndSession(b"s" * 16, 7)),
     encode_batch(_BATCH),
     encode_unsent(Unsent(SlotId(3), 1, 7, [2, 5])),
-    encode_compare(Compare(SlotId(3), _ID, 0, 5000, [("n1", b"d" * 8)])),
+    COMPARE_HEADER.pack(Kind.COMPARE, 3, *_ID, 0, 5000) + pack([["n1", b"d" * 8]]),
 )
 
 
@@ -136,7 +135,7 @@ _RECORDS: Final = (
 def records(data: bytes) -> None:
     """The input gives BadRecord, or a record that survives encoding and decoding."""
     record = read(decode_record, data, BadRecord)
-    if record is not None:
+    if record is not None and data[0] != Kind.COMPARE:  # Nodes only read this kind.
         encode = _ENCODERS[type(record)]
         try:
             again = encode(record)

@@ -24,8 +24,6 @@ from quorate.primitives.wire.records import (
 from tests.fuzz.asking import Asking
 from tests.fuzz.wrong_fields import KEY, other_encodings, right, wrong
 from tests.helpers.local_group import Group, Session, create
-from tests.helpers.machine_modules import OLD_LEVEL
-from tests.helpers.machine_modules import level as level
 
 REFUSALS = (Code.BAD_REQUEST, Code.TOO_LARGE)
 _SOME_ARGUMENTS: tuple[list[Any], ...] = ([], [1], [KEY], [1, 2], [KEY, 1], [KEY, 1, False], [KEY, 1, 0, 0])
@@ -106,17 +104,16 @@ def test_a_query_with_anything_wrong_is_refused(type_: int, op: int, operation: 
     assert answer.code <= Code.CONDITION or answer.code == Code.COMPACTED or OPERATIONS[type_].has_class
 
 
-def test_a_type_or_an_operation_that_is_not_described_is_none(level: int) -> None:
+def test_a_type_or_an_operation_that_is_not_described_is_none() -> None:
     """So a new operation cannot be used without a description."""
     group = Group()
-    group.entry_level = level
     session = Session(group)
     for type_, described in OPERATIONS.items():
         if type_ <= Type.SYSTEM:
             continue
         slot, primitive = create(session, f"of {type_}", type_)
         for args in _SOME_ARGUMENTS:
-            is_effects = type_ == Type.MACHINE and not args and level > OLD_LEVEL  # See the next test.
+            is_effects = type_ == Type.MACHINE and not args  # See the next test.
             for op in range(40):
                 if op not in described.commands and not is_effects:
                     at = session.send(slot, primitive, 0, type_, op, args, b"")

@@ -16,7 +16,6 @@ from typing import Any, Final
 from quorate.bench.verify.world.clock import Heap, Seed, Trace
 from quorate.bench.verify.world.cluster import Cluster
 from quorate.primitives.errors import Code
-from quorate.primitives.levels import LEVEL_OF_EFFECTS
 from quorate.primitives.registry import machines
 from quorate.primitives.wire.codec import pack, unpack
 from quorate.primitives.wire.ids import GroupId, NodeId, PrimitiveId, Revision, SlotId
@@ -243,9 +242,8 @@ def node_frames(data: bytes) -> None:
 class _Open:
     """A group with a primitive of each type."""
 
-    def __init__(self, level: int) -> None:
+    def __init__(self) -> None:
         self.group = Group()
-        self.group.entry_level = level
         self.session = Session(self.group)
         self.at: dict[int, tuple[SlotId, PrimitiveId]] = {
             type_: create(self.session, f"of {type_}", type_) for type_ in _TYPES
@@ -278,14 +276,12 @@ def commands(data: bytes) -> None:
     except ValueError:
         return
     type_ = data[0] if data[0] in _TYPES else _TYPES[data[0] % len(_TYPES)]
-    if type_ == Type.MACHINE:
-        _run_command(LEVEL_OF_EFFECTS - 1, type_, data[1], items, body)
     if type_ != Type.MACHINE or items:  # Otherwise the body stands for effects, which only a leader can log.
-        _run_command(0, type_, data[1], items, body)
+        _run_command(type_, data[1], items, body)
 
 
-def _run_command(level: int, type_: int, op: int, items: list[Any], body: bytes) -> None:
-    opened = _Open(level)
+def _run_command(type_: int, op: int, items: list[Any], body: bytes) -> None:
+    opened = _Open()
     slot, primitive = opened.at[type_]
     session = opened.session
     for _ in range(2):

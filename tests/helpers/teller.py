@@ -1,10 +1,9 @@
 """A process of the bank's callers, which share one client: ``teller.py URL NUMBER JOURNAL``.
 
 It appends each call to its journal before it sends it, so a kill loses none. It also runs with the packages
-of release 1.0, and ends when its input does.
+of the previous release, and ends when its input does.
 """
 
-import inspect
 import json
 import sys
 from dataclasses import asdict
@@ -23,8 +22,7 @@ PAUSE_S = 0.2
 
 
 async def main(url, number, journal):
-    is_new = "across_groups" in inspect.signature(quorate.Client.transact).parameters
-    bank = BankWorkload(first=number * 1_000_000, across_groups=is_new)
+    bank = BankWorkload(first=number * 1_000_000)
     bank.noted = lambda at, call: journal.write(f"{json.dumps([at, asdict(call)])}\n")
     is_over = False
 

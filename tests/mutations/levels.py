@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from quorate.primitives.host import requests
-from quorate.shards.engine.balancing import balancer
+from quorate.primitives.host.levels import Levels
+from quorate.primitives.levels import LEVEL
 from quorate.shards.replica.system import levels
 from tests.mutations.registry import Patch, mutation, swap
 from tests.mutations.suites import RELEASES
@@ -22,18 +23,18 @@ def _new_types_at_every_level(patch: Patch) -> None:
 
 
 @mutation(
-    "balancer-ignores-the-level",
-    "The balancer asks nodes for reports in clusters of the first level, too.",
+    "entries-of-the-newest-level",
+    "A leader stamps its entries with its release's level, not with the cluster's.",
     rule=RULE,
     suites=RELEASES,
 )
-def _balancer_ignores_the_level(patch: Patch) -> None:
-    patch.setattr(balancer, "LEVEL_OF_CHANGES", levels.LEVEL_MIN)
+def _entries_of_the_newest_level(patch: Patch) -> None:
+    patch.setattr(Levels, "entry_level", property(lambda self: LEVEL))
 
 
 @mutation(
     "level-raised-too-early",
-    "The cluster's level is raised while nodes run a former release.",
+    "The cluster's level is raised while nodes run the previous release.",
     rule=RULE,
     suites=RELEASES,
 )

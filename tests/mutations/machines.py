@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+
 from quorate.primitives.errors import Code
 from quorate.primitives.host import applier
 from quorate.primitives.host.context import HostContext
 from quorate.primitives.host.partitions.deleting import Deleting
 from quorate.primitives.host.rows.tables import Tables
 from quorate.primitives.host.timers import Timers
-from quorate.primitives.levels import LEVEL
 from quorate.primitives.replicated import entries, sorted_entries
 from quorate.primitives.replicated.machine import OK, Context, Result, View
 from quorate.primitives.types.counter import machine as counter_machine
@@ -28,7 +29,7 @@ from quorate.primitives.types.tree import machine as tree_machine
 from quorate.primitives.types.value import machine as value_machine
 from quorate.primitives.types.work_queue import machine as workops
 from quorate.primitives.types.work_queue.machine import WorkQueueMachine
-from quorate.primitives.wire.records import U64
+from quorate.primitives.wire.records import U64, Open
 from quorate.shards.engine.jobs.deletions import Deletions
 from tests.mutations.registry import Patch, mutation, swap
 from tests.mutations.suites import MACHINES
@@ -492,7 +493,14 @@ def _name_free_too_early(patch: Patch) -> None:
     suites=(*MACHINES, "tokens"),
 )
 def _namesake_begins_below(patch: Patch) -> None:
-    patch.setattr(applier, "LEVEL_OF_SUCCESSION", LEVEL + 1)
+    apply_open = applier.Applier._apply_open
+
+    def without_raise(self: applier.Applier, record: Open) -> bytes:
+        with pytest.MonkeyPatch.context() as during:
+            during.setattr(applier.Applier, "raise_revision", lambda self, revision: None)
+            return apply_open(self, record)
+
+    patch.setattr(applier.Applier, "_apply_open", without_raise)
 
 
 @mutation(

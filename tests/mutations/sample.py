@@ -103,7 +103,7 @@ SAMPLE: Final[dict[str, dict[str, str | int]]] = {
         "stale-read-without-a-proof": "test_a_states_age_counts_from_the_beginning_of_the_exchange",
         "age-from-the-proofs-arrival": "test_a_states_age_counts_from_the_beginning_of_the_exchange",
     },
-    "releases": {"new-types-at-every-level": 20},
+    "releases": {"new-types-at-every-level": 0, "level-raised-too-early": 0},
     "scenes": {"renewal-by-a-stale-leader": "test_a_former_leader_confirms_no_lease_beyond_its_expiry"},
     "sessions-unit": {
         "duplicate-table-dropped": "test_a_retry_gets_the_stored_answer_and_takes_no_effect",

@@ -206,7 +206,7 @@ def _lease_confirmed_for_frozen_slots(patch: Patch) -> None:
 
 @mutation(
     "slots-never-join",
-    "A client treats a cluster of level 8 like one without JOIN.",
+    "A client sends no JOIN for a slot that has moved.",
     rule="only a fault takes a lock away",
     suites=("returning",),
 )

@@ -16,6 +16,7 @@ from quorate.bench.verify.world.outcomes import judge
 from quorate.bench.verify.world.run import Setting, World, run_seed
 from quorate.bench.verify.world.target import Fault
 from tests.simulation.bare_replicas import run_bare
+from tests.simulation.new_type import run_with_new_type
 
 ROOT: Final = Path(__file__).parents[2]
 
@@ -201,7 +202,7 @@ SUITES: Final[dict[str, Files | Seeds]] = {
     # Members and slots.
     "members-unit": _units("raftgroup_replica", "members"),
     "members": _world(Setting(workloads=("counter",), faults=("join", "leave", "lose", "crash", "isolate"))),
-    "releases": _world(replace(_of("counter"), faults=("upgrade", "transfer"))),
+    "releases": Seeds(run_with_new_type),
     "moves-applied": _units("moves_applied"),
     "moves-unit": _units("moves"),
     "moving": _world(

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from quorate.primitives.host.clients.deduplication import DeduplicationTable
 from quorate.primitives.host.commands import Commands
-from quorate.primitives.levels import LEVEL
 from quorate.primitives.wire.records import Command, CommandBatch, Unsent
 from quorate.shards.replica.group import intake
 from quorate.shards.replica.group.undelivered import Undelivered
@@ -21,7 +20,7 @@ SUITES = ("dead-takers", "queue")
     suites=SUITES,
 )
 def _unsent_only_in_memory(patch: Patch) -> None:
-    patch.setattr(intake, "LEVEL_OF_UNDELIVERED", LEVEL + 1)
+    patch.setattr(Undelivered, "build_marks", lambda self, applier, session, answerable, unapplied: [])
 
 
 @mutation(

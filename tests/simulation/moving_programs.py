@@ -24,7 +24,6 @@ from quorate.bench.verify.world.port import SimLease, SimPort
 from quorate.bench.verify.world.run import Setting, World
 from quorate.bench.verify.world.target import Fault
 from quorate.bench.verify.world.tasks import Future, SimRuntime
-from quorate.bench.verify.world.wires import PLAIN_CLIENT_ONE_IN
 from quorate.primitives.errors import QuorateError
 from quorate.primitives.handles.holding import Held
 from quorate.primitives.handles.reference import Reference
@@ -238,10 +237,6 @@ class ContinuingWorld(World):
     def connect(self, session_id: bytes) -> SimClient:
         """Starts a client that knows all nodes."""
         self._client_count += 1
-        if (
-            self._client_count % PLAIN_CLIENT_ONE_IN == 0
-        ):  # A node's client knows all features of the protocol.
-            self._client_count += 1
         client = SimClient(
             number=self._client_count,
             heap=self.heap,

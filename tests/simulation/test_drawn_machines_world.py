@@ -16,9 +16,7 @@ from quorate.ops.transfer.checking import CheckedFile
 from quorate.ops.transfer.exporting import write_export
 from quorate.ops.transfer.importing import Import
 from quorate.ops.transfer.sources import LiveSource
-from quorate.primitives.levels import LEVEL
 from quorate.router.slots import slot_of_name
-from quorate.shards.runtime.peers import bootstrap
 from tests.helpers.chance import SEED, TIMES
 from tests.helpers.drawn_machines.applied import loaded
 from tests.helpers.drawn_machines.calls import Comparison
@@ -113,7 +111,7 @@ async def disturb(comparison):
     await comparison.check()
 
 
-async def story(module, level, world):
+async def story(module, world):
     await trio.sleep(5)  # The node registers its classes.
     comparison = Comparison(module, Simulated(module.name, world, *await world.clients(1)))
     await comparison.begin()
@@ -124,19 +122,13 @@ async def story(module, level, world):
                 await (disturb(comparison) if module.random.random() < 0.15 else comparison.step())
         await comparison.both("wait", 2 * DELAY_S + 10)  # Each chain of timers ends.
         assert not comparison.differences, comparison.differences[0]
-    assert (await comparison.host.observer.status())["level"] == level
 
 
 @pytest.mark.long("seeds")
-@pytest.mark.parametrize("level", [pytest.param(15, marks=pytest.mark.interpreted), LEVEL])
-@pytest.mark.parametrize("declares", [False, True], ids=["old", "declared"])
 @pytest.mark.parametrize("seed", range(1000 * SEED, 1000 * SEED + 4 * TIMES))
-def test_a_machine_behaves_like_plain_python_whatever_the_cluster_does(
-    seed, declares, level, tmp_path, monkeypatch
-):
-    monkeypatch.setattr(bootstrap, "OWN_LEVELS", bootstrap.OWN_LEVELS._replace(highest=level))
-    module = Module(seed, delays=[DELAY_S], declares=declares)
-    world = Story(partial(story, module, level), groups=2)
+def test_a_machine_behaves_like_plain_python_whatever_the_cluster_does(seed, tmp_path):
+    module = Module(seed, delays=[DELAY_S])
+    world = Story(partial(story, module), groups=2)
     world.cluster._settings.machines[module.name] = list(range(1, module.versions + 1))
-    with loaded(module, tmp_path, level):
+    with loaded(module, tmp_path):
         world.run()

@@ -18,7 +18,6 @@ from quorate.primitives.handles.steps import step
 from quorate.primitives.replicated.machine import Machine
 from quorate.primitives.types.machine.loading import register
 from quorate.primitives.wire.ids import SLOTS
-from quorate.router.session.delivery.former_moves import MOVED_SLOTS_KEPT_MAX
 from quorate.router.slots import slot_of_name
 from tests.helpers.holdings import HOLDINGS, IDLE_S, result_of
 from tests.helpers.quiet_streams import TIMEOUT_S, Story
@@ -26,6 +25,7 @@ from tests.helpers.room import Room
 
 register(Room)
 LONG_S = IDLE_S + 2 * TIMEOUT_S
+MANY_SLOTS = 256
 GRANTS = {name: one for name, one in HOLDINGS.items() if not one.waits}
 VISIBLE = {name for name, one in HOLDINGS.items() if one.look}
 WRITES = [
@@ -278,9 +278,9 @@ def test_a_client_keeps_its_holds_in_very_many_slots_that_move():
         client, other = await world.clients(2)
         await other.admin("pause", True)
         shard_map = await other.shard_map()
-        names = {slot_of_name(shard_map.salt, "", f"{at}"): f"{at}" for at in range(3 * MOVED_SLOTS_KEPT_MAX)}
+        names = {slot_of_name(shard_map.salt, "", f"{at}"): f"{at}" for at in range(3 * MANY_SLOTS)}
         names = {slot: name for slot, name in names.items() if shard_map.group(slot) == 1}
-        assert len(names) > MOVED_SLOTS_KEPT_MAX
+        assert len(names) > MANY_SLOTS
         for name in names.values():
             await client.machine(name, kind=Room).call("occupy")
         await move(other, 2, range(SLOTS))

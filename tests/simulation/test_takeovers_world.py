@@ -8,7 +8,6 @@ from itertools import count
 
 import pytest
 
-from quorate.bench.verify.world.faults import UPGRADE
 from quorate.bench.verify.world.run import Setting
 from quorate.bench.verify.world.tasks import Task
 from quorate.primitives.wire.takeovers import make_session_id
@@ -67,10 +66,7 @@ def test_takeovers_hold_with_more_seeds(name):
 def test_drawn_workloads_hold_after_a_takeover():
     """Such a client begins each row with a JOIN."""
     for seed in range(4 * TIMES):
-        drawn = Setting.draw(seed)
-        ContinuingWorld(
-            seed, replace(drawn, faults=tuple(one for one in drawn.faults if one != UPGRADE))
-        ).run()
+        ContinuingWorld(seed, Setting.draw(seed)).run()
 
 
 class Scene(MovingWorld):

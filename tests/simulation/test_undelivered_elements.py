@@ -8,15 +8,11 @@ from random import Random
 import pytest
 
 from quorate.primitives.errors import SessionLost
-from quorate.primitives.levels import LEVEL_MIN, LEVEL_OF_UNDELIVERED
 from quorate.primitives.wire.ids import GroupId
-from quorate.primitives.wire.records import Kind, Unsent, decode_entry, encode_unsent
-from quorate.raftgroup.types import EntryKind, Index
+from quorate.primitives.wire.records import Unsent, encode_unsent
 from quorate.router.slots import slot_of_name
-from quorate.shards.replica.group.proposals import ENTRY_COMMANDS_MAX
 from quorate.shards.replica.group.undelivered import WITHDRAWALS_MAX, takes_element
 from quorate.shards.replica.interfaces.requests import NO_REPLY
-from quorate.shards.replica.system.levels import Levels
 from quorate.shards.replica.system.records import begin_move_record, create_group_record
 from tests.helpers.chance import TIMES
 from tests.helpers.cut_off_leader import PATIENCE_MS, TIMEOUT_MS, Stage
@@ -234,11 +230,10 @@ def test_no_mark_follows_a_retry_that_is_not_applied_yet():
     assert scene.left() == []
 
 
-@pytest.mark.parametrize("level", [LEVEL_OF_UNDELIVERED - 1, LEVEL_OF_UNDELIVERED])
 @pytest.mark.parametrize("is_leader_frozen", [False, True], ids=["no quorum", "all frozen"])
 @pytest.mark.parametrize("timeouts", [1.2, 3])
-def test_a_take_that_failed_in_an_outage_swallows_no_element(level, is_leader_frozen, timeouts):
-    scene = Scene(release=Levels(LEVEL_MIN, level))
+def test_a_take_that_failed_in_an_outage_swallows_no_element(is_leader_frozen, timeouts):
+    scene = Scene()
     tasks = scene.take(3)
     frozen = scene.cluster.nodes if is_leader_frozen else scene.rest
     for node in frozen:
@@ -397,18 +392,3 @@ def test_an_element_returns_if_the_connection_ends_before_the_take_is_applied(is
     if is_waiting:
         scene.offer("a")
     assert scene.left() == ["a"]
-
-
-def test_without_marks_the_withdrawals_of_a_session_share_an_entry_with_its_end():
-    """Otherwise the session could outlive them, and its client would take their answers for its own."""
-    scene, count = Scene(release=Levels(LEVEL_MIN, LEVEL_OF_UNDELIVERED - 1)), 2 * ENTRY_COMMANDS_MAX
-    scene.take(count)
-    scene.lock_out()
-    scene.offer("a")
-    first = scene.driver.applying.applied + 1
-    assert scene.left() == ["a"]
-    entries = scene.driver.log.entries(Index(first), Index(scene.driver.applying.applied + 1), 1 << 20)
-    kinds = [
-        [part[0] for part in decode_entry(one.data)[1]] for one in entries if one.kind == EntryKind.NORMAL
-    ]
-    assert count * [Kind.COMMAND] + [Kind.EXPIRE] in kinds

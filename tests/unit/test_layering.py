@@ -108,8 +108,6 @@ ABOVE: Final = {
     "primitives/types/": ("primitives/transactions/",),
 }
 """The parts of the client that each of these folders may not import."""
-LEGACY: Final = "primitives/types/machine/legacy/"
-"""The code for users' state machines below feature level 16. Other folders import only its ``entry.py``."""
 
 
 class Import(NamedTuple):
@@ -337,15 +335,13 @@ def test_handles_import_no_type_and_types_import_no_transactions(project: dict[s
     assert len(upward_imports_of_handles(planted)) == 2
 
 
-def test_the_code_of_old_levels_has_one_entry_point(project: dict[str, str]) -> None:
-    outside = [found for found in imports(project) if not found.path.startswith(LEGACY)]
-    targets = {file_of(found.module, project) or "" for found in outside}
-    assert {path for path in targets if path.startswith(LEGACY)} == {f"{LEGACY}entry.py"}
-
-
 def test_levels_have_their_numbers_in_one_table(project: dict[str, str]) -> None:
     bare = re.compile(r"^_?LEVEL_OF_\w+: Final|(\b|_)level ?([<>=]=?|: int =) ?[1-9]", re.MULTILINE)
-    assert [path for path, source in project.items() if bare.search(source)] == ["primitives/levels.py"]
+    assert bare.search("if context.level >= 17:")
+    allowed = ("primitives/levels.py", "shards/storage/migrations/")
+    assert [
+        path for path, source in project.items() if bare.search(source) and not path.startswith(allowed)
+    ] == []
 
 
 def test_confined_libraries_stay_in_their_file(project: dict[str, str]) -> None:

@@ -1,4 +1,4 @@
-"""A workload for a nondeterministic user-defined state machine. Such a state machine needs feature level 16.
+"""A workload for a nondeterministic user-defined state machine.
 
 Each execution of one of its methods gets a unique number. Each call that changes the state appends a record,
 called a *line*, to a table. The line holds the unique number and the data that the call read. So the lines

@@ -36,8 +36,8 @@ Changes of the cluster, which healing does not undo (``operator.py``):
 
 - ``join``, ``leave``: a node joins or leaves; ``lose``: it loses its disk, and another takes its place
 - ``move``: slots move; ``new_group``: a new group gets slots; ``merge``: a group is emptied and removed
-- ``upgrade``: nodes move from an older release to the current one, with occasional rollbacks, and then the
-  feature level is raised (``releases.py``)
+- ``upgrade``: nodes move from the previous release to the current one, with occasional rollbacks, and then
+  the feature level is raised (``releases.py``)
 
 A new kind needs a function that draws its parameters, a *course*, and a line in :data:`KINDS`. A course is a
 generator that injects the fault. It then yields the delay until its next step, in milliseconds, or None if it
@@ -430,8 +430,8 @@ MOVES: Final = ("move", "new_group", "merge")
 CHANGES: Final = ("join", "leave", "lose", *MOVES)
 """Kinds that change the cluster itself while it serves: nodes, groups and the owners of slots."""
 UPGRADE: Final = "upgrade"
-"""The name of the fault kind that starts the cluster on an older release, and upgrades it node by node to the
-current release."""
+"""The name of the fault kind that starts the cluster on the previous release, and upgrades it node by node to
+the current release."""
 HUNG_DISK: Final = "hung_disk"
 KINDS: Final[dict[str, Kind]] = {
     "crash": Kind(draw_node, _crash_one),

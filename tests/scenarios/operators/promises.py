@@ -97,7 +97,6 @@ async def check_stop(hosts: Hosts, name: str) -> None:
     silent: Sequence[int] | None = None
     with trio.move_on_after(ANSWER_S):
         while silent is None or silent:
-            # Each time through another node: one of a former release may not find a group's new leader.
             async with hosts.client() as client:
                 silent = [one["group"] for one in await client.admin("groups") if "error" in one]
             await trio.sleep(PAUSE_S * bool(silent))

@@ -27,7 +27,7 @@ class RealSite:
     """See :class:`~tests.scenarios.operators.site.Site`."""
 
     def __init__(self, folder: Path, *, ordering: str, former: Path | None) -> None:
-        """``former``: a directory with the packages of a former release."""
+        """``former``: a directory with the packages of the previous release."""
         self.folder: Final = folder
         self.ordering: Final = ordering
         self._former: Final = former
@@ -91,9 +91,9 @@ class RealSite:
             "--cluster": ",".join(f"{one}={self.address(one)}:{PEER_PORT}" for one in host.founders),
             "--join": ",".join(host.join),
             "--label": host.zone and f"zone={host.zone}",
-            "--processes": "" if host.is_former else str(host.processes),
-            "--grow-after": "" if host.is_former else str(host.grow_after_s or ""),
-            "--ordering": "" if host.is_former else self.ordering,
+            "--processes": str(host.processes),
+            "--grow-after": str(host.grow_after_s or ""),
+            "--ordering": self.ordering,
         }
         return [
             "--name",

@@ -50,7 +50,7 @@ class Setting:
     founders: int = 0
     """0: drawn."""
     former: Path | None = None
-    """The packages of a former release, with which some real clusters begin."""
+    """The packages of the previous release, with which real clusters begin."""
 
 
 class Look(NamedTuple):
@@ -106,16 +106,16 @@ class Operator:
     async def _found(self) -> None:
         hosts, random, setting = self._hosts, self._random, self._setting
         founders = [hosts.new() for _ in range(setting.founders or random.choice((1, 3, 3, 3, 4)))]
-        is_former = setting.former is not None and hosts.site.ordering == RAFT and len(founders) > 1
+        is_former = setting.former is not None
         processes = 2 if len(founders) == 1 else random.choice((1, 1, 2))
-        is_auto = not (is_former or setting.steps) and random.random() < 0.5
+        is_auto = not setting.steps and random.random() < 0.5
         for host in founders:
             host.groups = GROUPS_AUTO if is_auto else host.groups
             host.founders, host.is_former = [one.name for one in founders], is_former
-            host.processes = 1 if is_former else processes
+            host.processes = processes
             await hosts.site.start(host)
         await hosts.run("status", "--wait", "60s", is_quiet=True)
-        if processes > 1 and not is_former:
+        if processes > 1:
             await trio.sleep(NOTICE_S)  # Further processes join in the background.
             await hosts.run("rebalance")
 
@@ -158,8 +158,7 @@ class Operator:
                 has_acted = silences >= SILENCES_MAX and await self._start_all()
             else:
                 silences = 0
-                # Nodes of the former release know no rules, and say only that they rebalance.
-                if look.is_healthy and not all(host.is_former for host in hosts.all.values()):
+                if look.is_healthy:
                     await check_placement(hosts, look.status["map_version"])
                 if look.is_safe and not is_stop_checked:
                     is_stop_checked = True

@@ -41,7 +41,7 @@ async def _flags(now: Moment) -> None:
     _need(not host.away)  # With other flags and an empty directory, it would found another cluster.
     host.groups = random.randint(1, GROUPS_MAX)
     host.zone = random.choice(ZONES) if now.hosts.has_zones else ""
-    if not host.is_former and random.random() < 0.5:
+    if random.random() < 0.5:
         host.founders = host.join = ()
     await now.hosts.restart(host)
 
@@ -105,10 +105,9 @@ async def _upgrade(now: Moment) -> None:
 
 
 async def _processes(now: Moment) -> None:
-    """Restarts a host with another number of processes, for which it needs today's release."""
+    """Restarts a host with another number of processes."""
     host = now.host
     _need(1 not in host.away)
-    host.is_former = False
     host.processes = now.hosts.random.choice(sorted({*range(1, PROCESSES_MAX + 1)} - {host.processes}))
     await now.hosts.restart(host)
 
@@ -144,7 +143,6 @@ async def _groups(now: Moment) -> None:
 
 async def _drain(now: Moment) -> None:
     hosts, name = now.hosts, now.host.name
-    _need(not _has_former(hosts))
     ran = await hosts.run("member", "drain", name)
     if now.is_safe and not ran.code:
         await check_drained(hosts, name)
@@ -160,7 +158,6 @@ async def _undrain(now: Moment) -> None:
 async def _replicas(now: Moment) -> None:
     """Changes the number of copies, often after adding hosts. The command refuses more copies than hosts."""
     hosts = now.hosts
-    _need(not _has_former(hosts))
     count = hosts.random.randint(2, HOSTS_MAX)
     if hosts.random.random() < 0.7:
         for _ in range(count - len(hosts.all)):
@@ -171,16 +168,12 @@ async def _replicas(now: Moment) -> None:
 async def _absent(now: Moment) -> None:
     """A host stays down until the others have its replicas. The short setting remains for later steps."""
     hosts = now.hosts
-    _need(now.is_safe and not _has_former(hosts))
+    _need(now.is_safe)
     _need(not (await hosts.run("member", "copy-after", "5s")).code)
     await hosts.site.stop(now.host.name, is_kill=True)
     if len(hosts.staying) <= 3:
         await hosts.add()
     await check_copied(hosts, now.host.name)
-
-
-def _has_former(hosts: Hosts) -> bool:
-    return any(host.is_former for host in hosts.all.values())
 
 
 async def _pause(now: Moment) -> None:

@@ -111,7 +111,7 @@ class Rounds:
 class Python(Rounds):
     """The workloads of the fault runs, with new connections and a new namespace in each round.
 
-    Each round has a bank. Until the feature level is raised, its transactions across groups must be refused.
+    Each round has a bank.
     """
 
     PAUSE_S: Final = 1.6
@@ -192,7 +192,7 @@ class Holder(Rounds):
 
 
 class Machines(Rounds):
-    """State machines with ``version=``, one after the other. Each is upgraded in the middle of its calls."""
+    """State machines, one after the other. Each is upgraded in the middle of its calls."""
 
     CALLS: Final = 40
 
@@ -214,7 +214,7 @@ class Machines(Rounds):
         except quorate.UpgradeNeeded:
             if self._calls:
                 raise
-            return  # The cluster is not upgraded yet.
+            return  # Not all nodes have announced the class yet.
         self._calls += 1
         total = orders.ask("total", timeout=GUARD_S)
         assert total == before + 1, f"orders-{machine} has {total} after {before + 1} calls"

@@ -72,8 +72,8 @@ class Hosts:
         self.code: Final = dict.fromkeys(NAMES, self.previous) | {GUEST: CODE}
         self._variables: Final = {name: hanging_while(self.hang_switch(name)) for name in _ALL}
         self.running: Final[dict[str, NodeProcess]] = {}
-        self.modules: Final = ["orders"]
-        """The modules of state machines that only upgraded hosts load."""
+        self.modules: Final = ["tally", "orders"]
+        """The modules of state machines that the hosts load."""
         self.tokens: Final[dict[str, str]] = {}
         """The id of each user's token."""
         self._ports: Final = {kind: free_port(len(_ALL) * PROCESSES) for kind in ("listen", "etcd", "grpc")}
@@ -187,12 +187,10 @@ class Hosts:
             "tls-key": self.certs / f"{name}.key",
             "audit": self.folder / f"{name}.audit",
             "backup": f"{self.folder / 'scheduled'} every 3m keep 2",
-            "machine": "tally",
             "cache-mib": 24,  # So that the caches are full early, and cannot pass for a leak.
         }
         words = [word for flag, value in flags.items() for word in (f"--{flag}", str(value))]
-        if self.code[name] == CODE:
-            words += [f"--machine={module}" for module in self.modules]
+        words += [f"--machine={module}" for module in self.modules]
         self.running[name] = NodeProcess(
             [*words, *self.entry[name]],
             self.folder / f"{data or name}.log",

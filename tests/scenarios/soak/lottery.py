@@ -1,4 +1,4 @@
-"""The soak's state machine that is not deterministic. Hosts load it only after the level is raised."""
+"""The soak's state machine that is not deterministic. The operator deploys it under load."""
 
 import os
 import random

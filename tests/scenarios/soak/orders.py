@@ -1,4 +1,4 @@
-"""The soak's state machine with ``version=``. Only upgraded hosts load it."""
+"""The soak's state machine with two versions."""
 
 import quorate
 

@@ -17,7 +17,6 @@ from quorate.router.shardmap import NodeInfo
 from quorate.shards.engine.engine import Engine
 from quorate.shards.replica.interfaces.effects import Effects
 from quorate.shards.replica.interfaces.settings import EngineSettings
-from quorate.shards.replica.system.levels import OWN_LEVELS
 from quorate.shards.replica.system.placement import InitialCluster
 from quorate.shards.storage.database.shipping import ShippingStore
 from quorate.shards.storage.database.steps import NODE_NAME
@@ -41,7 +40,6 @@ class ActiveNode:
         """``in_process`` runs an action unless the process is frozen or dead. ``requested`` is called with
         the round number whenever the engine requests a sync."""
         self.node: Final = NodeId(1)
-        self.levels: Final = OWN_LEVELS
         self.boot_id: Final = random.randbytes(16)
         self.clients: ClientEnd | None = None
         self.alive = True
