@@ -7,9 +7,8 @@ import pytest
 from quorate.bench.verify.world.run import Setting, World
 from quorate.bench.verify.world.tasks import SimRuntime
 from quorate.primitives.errors import QuorateError, UpgradeNeeded
-from quorate.primitives.host.requests import OPERATIONS
 from quorate.primitives.levels import LEVEL
-from quorate.primitives.wire.records import Type
+from quorate.primitives.types.semaphore.machine import SemaphoreMachine
 
 UPGRADED = Setting(workloads=("counter",), groups=1, faults=("upgrade", "transfer"), fault_ms=4000)
 
@@ -47,7 +46,7 @@ class EarlyUserWorld(World):
 def run_with_new_type(seed: int) -> EarlyUserWorld:
     """Runs a seed. It patches the core, so it needs the sources."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(OPERATIONS[Type.SEMAPHORE], "level", LEVEL)
+        patch.setattr(SemaphoreMachine.OPERATIONS, "level", LEVEL)
         world = EarlyUserWorld(seed)
         world.run()
     return world

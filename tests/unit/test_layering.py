@@ -32,7 +32,7 @@ ROOMS: Final = {
     "bench": ("harness", "verify", "load", "*.py"),
     "shards": ("logs.py", "requirements.py", "replica", "storage", "engine", "runtime", "frontends", "node"),
     "shards/replica": ("interfaces", "system", "telemetry", "messages", "group"),
-    "shards/storage": ("store", "database"),
+    "shards/storage": ("store", "database", "migrations"),
     "shards/engine": (
         "context.py",
         "copying",
