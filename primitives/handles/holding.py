@@ -181,7 +181,7 @@ class Held(InterruptProtected):
 
         This guarantee holds when the holder dies, is paused or is partitioned; when nodes fail, leaders
         change or slots move; and when the holder's credentials end. A full disk, a quota, ``clear`` of a map
-        and ``resize`` of a semaphore end no grant. The guarantee also holds when an administrator ends the
+        and ``configure`` of a semaphore end no grant. The guarantee also holds when an administrator ends the
         session or revokes a right, and when the primitive or its namespace is deleted.
 
         The guarantee does not hold in these cases:

@@ -360,10 +360,10 @@ class Client(Openers, ClientBase):
         holder gives up its hold when it releases its grant, and at the latest when its lease has no time
         left. If the deleting caller has acquired the primitive itself, the deletion releases that hold, even
         if the caller has passed the grant on. Waiting calls keep waiting, but their order may change. They
-        create the primitive again with its initial settings, so a semaphore loses the effect of a ``resize``.
+        create the primitive again with its initial settings, so it loses the effect of ``configure``.
 
         Until the holders of a lock, semaphore or election have released it, ``try_acquire`` returns None,
-        ``resize`` raises ``Overloaded``, and calls with other settings or of another type wait. Until the
+        ``configure`` raises ``Overloaded``, and calls with other settings or of another type wait. Until the
         holders of a map or group have released their holds, no key can be locked, no member can join, and
         writes to a partitioned map may wait. The name of a work queue, barrier or key space is free at once.
 
@@ -1867,8 +1867,8 @@ class Semaphore(Handle, Acquirer[Permit]):
     a call that wants many permits is not overtaken by later calls that want few.
 
     ``permits`` sets the total number of permits if this call creates the semaphore; the default is 1. Other
-    handles must pass the same number, or omit ``permits``. :meth:`resize` changes the number later. After
-    that, a handle may pass either the initial number or the current number.
+    handles must pass the same number, or omit ``permits``. :meth:`configure` changes the number later. After
+    that, a handle may pass the initial number, the current number or a recent one.
 
     If the client cannot reach the cluster for its session timeout, it loses its lease, and all of its
     permits become free together: ``grant.lost`` is true then, and leaving the block raises SessionLost,
@@ -1911,22 +1911,13 @@ class Semaphore(Handle, Acquirer[Permit]):
         return self._obtain(timeout, "try_acquire", permits)
 
     def configure(self, *, permits: int, timeout: Duration | None = None) -> None:
-        """Changes the total number of permits, like :meth:`resize`. It does not matter which number this
-        handle was opened with.
+        """Changes the total number of permits. It does not matter which number this handle was opened with.
+        Held permits stay held, even if they exceed the new total. A waiting call that asks for more than
+        the new total raises TooFewPermits when its turn comes.
 
         Handles that were opened with the new number, or with a previous number, keep working.
         """
         return self._call(timeout, "configure", permits=permits)
-
-    def resize(self, permits: int, *, timeout: Duration | None = None) -> None:
-        """Sets the total number of permits. Held permits stay held, even if they exceed the new total. A
-        waiting call that asks for more than the new total raises TooFewPermits when its turn comes.
-
-        Prefer :meth:`configure`, because the cluster does not remember the numbers of this call. After the
-        next ``resize``, a program that opens the semaphore with this number of permits gets
-        ConfigMismatch.
-        """
-        return self._call(timeout, "resize", permits)
 
     def available(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int:
         """Returns how many permits are free."""

@@ -94,7 +94,7 @@ async def test_a_quota_a_cleared_map_and_fewer_permits_take_nothing_away(operato
             keys, permits = client.map("keys"), client.semaphore("permits", permits=2)
             await keys.put("key", 1)
             grants = [await keys.lock("key").acquire(), await permits.acquire(), await permits.acquire()]
-            await permits.resize(1)
+            await permits.configure(permits=1)
             await keys.clear()
             await trio.to_thread.run_sync(operator.run, "quota", "set", "full", "--keys", "1")
             with pytest.raises(quorate.QuotaExceeded):

@@ -33,7 +33,7 @@ sequential."""
 _SINGLE_ELEMENT_OPS: Final = {"add_all": "add", "discard_all": "remove"}
 """Maps each bulk method of a set to its single-element operation. A bulk call with one element is recorded as
 that operation."""
-_HISTORY_OP_NAMES: Final = {"stand": "campaign"}
+_HISTORY_OP_NAMES: Final = {"stand": "campaign", "configure": "resize"}
 """Methods whose operation has a different name in a history."""
 
 GrantCallback = Callable[[Held, str, str], None]

@@ -38,11 +38,11 @@ class SemaphoreWorkload(LockWorkload):
                 raise HistoryViolation(f"{self.name}: {free} permits are free, of at most {max(SIZES)}")
         else:
             permits = runtime.random.choice(SIZES)
-            await attempt(runtime, None, lambda: semaphore.resize(permits))
+            await attempt(runtime, None, lambda: semaphore.configure(permits=permits))
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:
         semaphore = self._open_semaphore(client)
-        await semaphore.resize(SIZES[0])
+        await semaphore.configure(permits=SIZES[0])
         permit = await semaphore.acquire(SIZES[0])
         if await semaphore.available():
             raise HistoryViolation(f"{self.name}: permits are free that one grant holds")

@@ -128,7 +128,7 @@ async def _exercise_key_lock(turn: _Turn, entries: Any) -> None:
 
 
 async def _exercise_semaphore(turn: _Turn, semaphore: Any) -> None:
-    await turn.call(semaphore, "resize", 3)
+    await turn.record("resize", [3], partial(semaphore.configure, permits=3))
     await turn.call(semaphore, "try_acquire", turn.random.randint(1, 2))
     await turn.call(semaphore, "holders")
 

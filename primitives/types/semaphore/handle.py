@@ -22,7 +22,7 @@ T = TypeVar("T")
 
 
 class TooFewPermits(QuorateError):
-    """The semaphore has fewer permits in total than the call asks for. Ask for fewer, or resize it."""
+    """The semaphore has fewer permits in total than the call asks for. Ask for fewer, or configure more."""
 
 
 class Permit(Fence):
@@ -95,8 +95,8 @@ class Semaphore(Handle, Acquirer[Permit]):
     a call that wants many permits is not overtaken by later calls that want few.
 
     ``permits`` sets the total number of permits if this call creates the semaphore; the default is 1. Other
-    handles must pass the same number, or omit ``permits``. :meth:`resize` changes the number later. After
-    that, a handle may pass either the initial number or the current number.
+    handles must pass the same number, or omit ``permits``. :meth:`configure` changes the number later. After
+    that, a handle may pass the initial number, the current number or a recent one.
 
     If the client cannot reach the cluster for its session timeout, it loses its lease, and all of its permits
     become free together: the block is cancelled and SessionLost raised, unless the block raised another
@@ -197,21 +197,12 @@ class Semaphore(Handle, Acquirer[Permit]):
         return Permit(self._port, self._ref, U64.unpack(answer.result)[0], lease, permits)
 
     async def configure(self, *, permits: int) -> None:
-        """Changes the total number of permits, like :meth:`resize`. It does not matter which number this
-        handle was opened with.
+        """Changes the total number of permits. It does not matter which number this handle was opened with.
+        Held permits stay held, even if they exceed the new total. A waiting call that asks for more than the
+        new total raises TooFewPermits when its turn comes.
 
         Handles that were opened with the new number, or with a previous number, keep working."""
         await self._configure(Op.CONFIGURE, _check_permits(permits))
-
-    async def resize(self, permits: int) -> None:
-        """Sets the total number of permits. Held permits stay held, even if they exceed the new total. A
-        waiting call that asks for more than the new total raises TooFewPermits when its turn comes.
-
-        Prefer :meth:`configure`, because the cluster does not remember the numbers of this call. After the
-        next ``resize``, a program that opens the semaphore with this number of permits gets
-        ConfigMismatch."""
-        number = _check_permits(permits)
-        await self._call_allowing_resize(lambda: self._port.command(self._ref, Op.RESIZE, [number]))
 
     @single_request(READ)
     async def available(self, *, read: ReadLevel | None = None) -> int:

@@ -333,7 +333,6 @@ async def locks(
     writing: quorate.WriteGrant = await shared.write().acquire()
     assert_type(await writing.check(), bool)
     await writing.downgrade()
-    await permits.resize(2)
     await permits.configure(permits=2)
     print(await permits.acquire(2), await permits.try_acquire(), await permits.available())
     print(await permits.counts(), [holder async for holder in permits.holders()])

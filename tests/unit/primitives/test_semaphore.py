@@ -235,11 +235,10 @@ async def test_a_block_is_cancelled_when_its_lease_is_lost(port: LocalPort) -> N
 
 
 async def test_a_handle_may_give_the_number_that_a_resize_has_set(port: LocalPort) -> None:
-    await Semaphore(port, "", "s", permits=5).resize(2)
+    await port.command(Semaphore(port, "", "s", permits=5)._ref, Op.RESIZE, [2])
     for ask in (
         lambda pool: pool.acquire(2),
         lambda pool: pool.counts(),
-        lambda pool: pool.resize(2),
         lambda pool: anext(aiter(pool.holders()), None),
     ):
         pool = Semaphore(port, "", "s", permits=2)
@@ -256,7 +255,7 @@ async def test_what_cannot_be_granted_is_said(port: LocalPort) -> None:
     assert await pool.try_acquire(3) is None
     with pytest.raises(ConfigMismatch):
         await Semaphore(port, "", "s", permits=4).acquire()
-    await Semaphore(port, "", "s").resize(3)
+    await Semaphore(port, "", "s").configure(permits=3)
     assert await (await pool.acquire(3)).release()
     for wrong in (0, -1):
         with pytest.raises(ValueError, match="the number of permits is 1 to"):

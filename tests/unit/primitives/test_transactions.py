@@ -355,7 +355,6 @@ ARGUMENTS: dict[str, dict[str, Any]] = {
         "take_many": (2,),
     },
     "Task": {"extend": (5,)},
-    "Semaphore": {"resize": (3,)},
     "CounterMap": {
         "add": ("a", 1),
         "add_many": ({"b": 1},),

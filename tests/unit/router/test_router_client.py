@@ -432,7 +432,7 @@ async def test_a_name_without_an_option_is_the_same_as_one_with_the_default() ->
     async with serving(ModelCluster()) as server, quorate.connect(server.url) as client:
         await client.latch("l").count_down()
         await client.barrier("b").reset()
-        await client.semaphore("s").resize(1)
+        await client.semaphore("s").configure(permits=1)
         async with quorate.connect(server.url) as other:
             for one in (client, other):
                 assert await one.latch("l", count=1).count() == 0

@@ -117,5 +117,5 @@ async def resize(semaphore: Semaphore, permits: Positive, /) -> Answer:
     permits
         The new total.
     """
-    await semaphore.resize(permits)
+    await semaphore.configure(permits=permits)
     return Answer({"name": semaphore.name, "permits": permits})

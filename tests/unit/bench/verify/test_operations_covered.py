@@ -45,8 +45,9 @@ EXEMPT: Final = {
     },
     **{
         f"{name} CONFIGURE": "histories do not record the settings of a primitive"
-        for name in ("barrier", "latch", "queue", "semaphore", "work_queue")
+        for name in ("barrier", "latch", "queue", "work_queue")
     },
+    "semaphore RESIZE": "only `quorate import` and Python clients of 1.3 send it; CONFIGURE does the same",
     **{
         f"{name} {operation}": "only `quorate export` or `quorate import` sends it"
         for operation, names in {
