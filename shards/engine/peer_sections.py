@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from quorate.primitives.levels import LEVEL_MIN
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.types import Message, MessageKind
 from quorate.shards.engine.context import NodeContext
@@ -21,6 +22,7 @@ from quorate.shards.replica.messages.wire import (
     decode_raft_at,
     section_end,
 )
+from quorate.shards.storage.migrations.old_entries import begins_with_old_entry
 
 
 class PeerSections:
@@ -45,6 +47,8 @@ class PeerSections:
         self._forwarding: Final = context.forwarding
         self._snapshots: Final = snapshots
         self._dispatch: Final = dispatch
+        self._alarm: Final = context.outbox.alarm
+        self._senders_of_old_entries: Final[set[tuple[NodeId, GroupId]]] = set()
 
     def take(self, now_ms: int, node: NodeId, payload: bytes) -> None:
         """Handles all sections of a peer's frame. Raises ProtocolError or ValueError if it violates the
@@ -86,6 +90,10 @@ class PeerSections:
                 return
             if self._disk.shortage and self._lacks_space_for(driver, message):
                 return
+            entries = message.entries
+            if entries and driver.applying.level < LEVEL_MIN and begins_with_old_entry(entries):
+                self._report_old_entries(node, group)
+                return
             if self._lost_ppm and self._random.randrange(0, 1_000_000) < self._lost_ppm:
                 return
             nodes = driver.leadership.nodes
@@ -93,6 +101,15 @@ class PeerSections:
                 nodes[message.sender] = node
             if driver.step(message) or driver.is_quiesced:
                 self._groups.active[group] = driver
+
+    def _report_old_entries(self, node: NodeId, group: GroupId) -> None:
+        """The replica waits for a leader that has cut these entries, and sends a snapshot instead."""
+        if (node, group) not in self._senders_of_old_entries:
+            self._senders_of_old_entries.add((node, group))
+            self._alarm(
+                f"group {group}: node {node} sends log entries that only release 1.3 can apply, so this "
+                "replica cannot catch up: upgrade that node"
+            )
 
     def _lacks_space_for(self, driver: GroupDriver, message: Message) -> bool:
         """Whether to drop a consensus message because this node's disk is short of space.
