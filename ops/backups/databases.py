@@ -38,6 +38,7 @@ from quorate.shards.storage.database.journal import (
     JournalError,
     JournalState,
     NoJournal,
+    OutdatedFormat,
     Record,
     find_takeover_obstacle,
     run_blocking,
@@ -46,6 +47,7 @@ from quorate.shards.storage.database.postgres import PostgresJournal
 from quorate.shards.storage.database.replacing import force_takeover, replace_contents
 from quorate.shards.storage.database.shipping import Cache
 from quorate.shards.storage.database.steps import NODE_NAME, Identity
+from quorate.shards.storage.migrations.journal import JournalMigration
 from quorate.shards.storage.store.directory import DirectoryRefused
 from quorate.shards.storage.store.rocks import OFFLINE, RocksStore
 
@@ -134,7 +136,14 @@ def restore(
 def _require_unused(journal: PostgresJournal) -> JournalState:
     """Returns the journal's state if it holds only an unfinished restore. Raises Failure if the schema has a
     cluster."""
-    state = run_blocking(journal.look())
+    try:
+        state = run_blocking(journal.look())
+    except OutdatedFormat:
+        raise Failure(
+            f"the schema {journal.schema} has a cluster of an older release already: choose another "
+            "--database-schema, or stop its processes and delete it with "
+            f"{JournalMigration(journal).drop_statements}"
+        ) from None
     if state.head.base:
         raise Failure(
             f"the schema {journal.schema} has cluster {state.head.cluster.hex()} already: choose another "
@@ -155,7 +164,14 @@ def recover(
     if the user does not confirm. Raises Failure."""
     with _open_workplace(url, schema) as workplace:
         journal = workplace.journal
-        state = _require_idle(journal)
+        try:
+            state = _require_idle(journal)
+        except OutdatedFormat as outdated:
+            notice(f"{outdated}, which must be converted first; its own release cannot read it afterwards")
+            if not is_confirmed():
+                return False
+            JournalMigration(journal).convert()
+            state = _require_idle(journal)
         follower = Follower(journal, workplace)
         while follower.last is None or follower.last.seq < state.head.seq:
             if not run_blocking(follower.replay_next(state.head)):
@@ -191,10 +207,11 @@ def recover(
         cluster = make_successor_id(latest_cluster_id, int(now_s * 1000))
         survivor.recover(cluster, now_s)
         survivor.revoke_leases(lock_wait_s)
-        identity = cache.identity
-        if identity.admission is not None:
-            admission = decode_admission(identity.admission)._replace(cluster_id=cluster)
-            cache.identity = Identity(identity.store_id, identity.level, encode_admission(admission))
+        admission = cache.identity.admission
+        if admission is not None:
+            admission = encode_admission(decode_admission(admission)._replace(cluster_id=cluster))
+        # The level makes an older process that still waits exit, before it reads the new rows.
+        cache.identity = Identity(cache.identity.store_id, LEVEL, admission)
         locks.wait_for_expiry(survivor.lease_ms)
         run_blocking(replace_contents(writer, cache, cluster))
     return True

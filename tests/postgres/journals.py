@@ -32,15 +32,15 @@ class Pen:
         self.last = state.head
         return state
 
-    def append(self, body=b"x", *, base=None, turns=False):
-        record = Record(self.last.seq + 1, self.id, CLUSTER, base or self.last.base, 1, body, turns)
+    def append(self, body=b"x", *, base=None):
+        record = Record(self.last.seq + 1, self.id, CLUSTER, base or self.last.base, 1, body)
         run_blocking(self.journal.append(record, self.last.writer, 1))
         self.last = record
         return record.seq
 
     def copy(self):
         """Appends a whole copy of two records, and returns the number of the first."""
-        began = self.append(turns=True)
+        began = self.append()
         self.append(base=began)
         return began
 

@@ -53,10 +53,11 @@ def test_a_dump_of_each_format_is_recovered_with_all_its_contents(server, tmp_pa
     if schema != "quorate":
         server.sql(f"ALTER SCHEMA quorate RENAME TO {schema}")
     with a_cluster(server.url, tmp_path, *OPTIONS[2:], schema=schema) as cluster:
-        assert "restored from a dump" in find_takeover_obstacle(look_at(server, schema), is_lossless=True)
+        if number == FORMAT:
+            assert "restored from a dump" in find_takeover_obstacle(look_at(server, schema), is_lossless=True)
         recovered = command("recover", *cluster.place, "--lock-wait=0", "--yes")
         assert recovered.returncode == 0, recovered.stderr
-        assert number > 1 or "also raises the cluster from level" in recovered.stderr
+        assert "also raises the cluster from level" in recovered.stderr
         cluster.start(0)
         trio.run(read_everything, cluster.url)
 

@@ -76,7 +76,7 @@ def test_writers_that_race_all_the_time_get_each_number_once(journals, isolation
         for _ in range(500):
             try:
                 pen.look(report)
-                won.append((pen.append(turns=not chance.randrange(5)), pen.id))
+                won.append((pen.append(), pen.id))
             except JournalError:
                 continue  # Another writer has won.
             if len(won) == 10:
@@ -96,7 +96,7 @@ def test_appends_delete_only_what_lies_before_the_last_two_whole_copies(journals
     second = pen.copy()
     assert pen.seqs() == list(range(first, second + 2))
     for _ in range(3):  # Writers die before their copies are whole.
-        last = pen.append(turns=True)
+        last = pen.append()
         assert pen.seqs() == list(range(first, last + 1))
     whole = pen.copy()
     assert pen.seqs() == list(range(second, whole + 2))

@@ -38,8 +38,9 @@ These modules do no I/O, so that the simulator can run them:
 These modules do I/O:
 
 - ``postgres.py``, ``tables.sql``, ``schema.sql``: the journal in PostgreSQL
-- ``migration.py``, ``migration.sql``: migrate the journal from format 1 to format 2
 - ``connection.py``, ``primary.py``, ``url.py``: the connection to the server. Only these import psycopg.
 - ``cache.py``, ``full_disk.py``: the directory of the cache, and what happens if its disk is full
 - ``replacing.py``: ``snapshot restore`` and ``recover``
+
+``shards/storage/migrations/journal.py`` migrates the journals of earlier releases.
 """

@@ -47,6 +47,10 @@ class Incompatible(Exception):
     """This process must not use the journal. The message is one line for the user."""
 
 
+class OutdatedFormat(Incompatible):
+    """The journal has an earlier format, which ``shards/storage/migrations/journal.py`` converts."""
+
+
 class Record(NamedTuple):
     """A row of the journal. ``seq`` and ``writer`` identify it."""
 
@@ -62,8 +66,8 @@ class Record(NamedTuple):
     increases with each failover, and with each point-in-time restore."""
     body: bytes = b""
     turns: bool = False
-    """Whether a new copy of the store begins with this record. In a journal of format 1, appending such a
-    record deletes old records."""
+    """Whether a new copy of the store begins with this record. Only the simulator reads it: the database
+    does not store it."""
 
 
 class Report(NamedTuple):
@@ -106,7 +110,6 @@ class JournalState(NamedTuple):
     size: int
     """The bytes that the journal takes in the database."""
     reports: Sequence[Report]
-    format: int = FORMAT
 
 
 class Journal(Protocol):

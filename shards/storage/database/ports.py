@@ -17,10 +17,7 @@ class Ports(NamedTuple):
     hosts: list[str] | None
     """The hosts that the process's certificate covers; None without TLS."""
     relay_key: bytes
-    """The key with which standbys sign the addresses of the clients that they relay. Empty for an older
-    release."""
-    format: int = FORMAT
-    """The newest journal format that the process supports."""
+    """The key with which standbys sign the addresses of the clients that they relay."""
     allows: tuple[str, ...] = ()
     """The command-line flags with which the process was started that admit clients without TLS or without a
     certificate."""
@@ -33,27 +30,27 @@ class Ports(NamedTuple):
     def encode(self) -> str:
         """Encodes these fields as JSON, for the process's status report."""
         endpoints = {"ports": self.addresses, "hosts": self.hosts, "key": self.relay_key.hex()}
-        capabilities = {"format": self.format, "allows": self.allows, "machines": self.machines}
+        # Release 1.3 ignores the state machines of a report that names no format.
+        capabilities = {"format": FORMAT, "allows": self.allows, "machines": self.machines}
         warnings = {"warnings": self.warnings} if self.warnings else {}
         return json.dumps({**endpoints, **capabilities, **warnings})
 
     @staticmethod
     def decode(text: str) -> Ports:
-        """Decodes the JSON from a process's status report. An older release may send an empty text. Malformed
-        text counts as empty too, because a stray row must not crash the processes that read it."""
+        """Decodes the JSON from a process's status report. Malformed text counts as empty,
+        because a stray row must not crash the processes that read it."""
         try:
             fields = json.loads(text)
             return Ports(
                 addresses=dict(fields.get("ports", {})),
                 hosts=fields.get("hosts"),
                 relay_key=bytes.fromhex(fields.get("key", "")),
-                format=int(fields.get("format", 1)),
                 allows=tuple(fields.get("allows", ())),
                 machines=tuple(fields.get("machines", ())),
                 warnings=tuple(map(str, fields.get("warnings", ()))),
             )
         except (ValueError, TypeError, AttributeError):
-            return Ports({}, None, b"", 1)
+            return Ports({}, None, b"")
 
 
 def etcd_service(namespace: str, *, is_advertised: bool = False) -> str:

@@ -1,14 +1,10 @@
-"""The journal in a schema of PostgreSQL. ``tables.sql`` and ``schema.sql`` define it.
-
-A schema of format 1 has functions with nearly the same arguments. Processes use those functions until
-``migration.py`` converts the schema. Until then, older releases can use the same schema.
-"""
+"""The journal in a schema of PostgreSQL. ``tables.sql`` and ``schema.sql`` define it."""
 
 from __future__ import annotations
 
 import json
 import struct
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from importlib import resources
 from typing import Any, Final
 
@@ -21,6 +17,7 @@ from quorate.shards.storage.database.journal import (
     JournalError,
     JournalState,
     NoJournal,
+    OutdatedFormat,
     Record,
     Refused,
     Report,
@@ -40,8 +37,8 @@ _FIND_CASE_VARIANT_SQL: Final = b"""
 SELECT nspname FROM pg_namespace n JOIN pg_proc ON pronamespace = n.oid
 WHERE lower(nspname) = $1::text AND proname = 'journal_format' AND nspname <> $1::text
 """
-_ROUTINES: Final = ("format", "begin", "first", "append", "since", "look", "free", "add_part", "timeline")
-"""The names of the journal's SQL routines in all formats, without the prefix ``journal_``."""
+_ROUTINES: Final = ("format", "begin", "first", "append", "since", "look")
+"""The names of the journal's SQL routines, without the prefix ``journal_``."""
 _MISSING_GRANTS_SQL: Final = b"""
 WITH place AS (SELECT oid FROM pg_namespace WHERE nspname = $1::text),
 tables AS (
@@ -66,30 +63,12 @@ HAVING count(*) > 0
 """
 """A query that finds the privileges that the current role lacks. It returns the SQL statements that would
 grant them."""
-_CHECK_FORMAT_1: Final = b"""
-SELECT has_schema_privilege(n.oid, 'CREATE') AND NOT EXISTS (
-        SELECT FROM pg_class WHERE relnamespace = n.oid AND relname ~ '^(journal(_[0-9]+)?|processes)$'
-        AND NOT pg_has_role(relowner, 'USAGE')),
-    NOT EXISTS (
-        SELECT FROM pg_proc WHERE pronamespace = n.oid AND proname = 'journal_append' AND prokind = 'f'
-        AND strpos(prosrc, 'FROM "' || nspname || '".journal ') = 0)
-FROM pg_namespace n WHERE nspname = $1::text
-"""
-"""A query for a journal of format 1. It returns whether the role may create and truncate partitions, and
-whether the functions refer to this schema by its current name."""
 _CALLS: Final = {
-    1: {
-        "append": "SELECT * FROM {schema}.journal_append($1, $2, $3, $4, $5, $6, $9, $7, $8)",
-        "since": "SELECT * FROM {schema}.journal_since($1)",
-        "look": "SELECT * FROM {schema}.journal_look($1, $2)",
-    },
-    2: {
-        "append": "CALL {schema}.journal_append({path}, $1, $2, $3, $4, $5, $6, $7, $8)",
-        "since": "SELECT * FROM {schema}.journal_since({path}, $1)",
-        "look": "CALL {schema}.journal_look({path}, $1, $2, NULL)",
-    },
+    "append": "CALL {schema}.journal_append({path}, $1, $2, $3, $4, $5, $6, $7, $8)",
+    "since": "SELECT * FROM {schema}.journal_since({path}, $1)",
+    "look": "CALL {schema}.journal_look({path}, $1, $2, NULL)",
 }
-"""The SQL that calls each of the journal's routines, by format number and routine name."""
+"""The SQL that calls each of the journal's routines."""
 _SQL_TRUE: Final = b"\1"
 
 
@@ -101,116 +80,88 @@ class PostgresJournal:
         """``schema`` has only letters, digits, ``_`` and ``-``."""
         self.connection: Final = connection
         self.schema: Final = schema
-        self._quoted_schema: Final = f'"{schema}"'
-        self._format = 0
-        """The journal's format, as detected on this connection; 0 until it is checked."""
+        self.quoted_schema: Final = f'"{schema}"'
+        self.convert: Callable[[], None] | None = None
+        """Converts a journal of an earlier format. If it is None, :class:`OutdatedFormat` is raised."""
+        self._is_checked = False
+        """Whether the schema was checked on this connection."""
         # List pg_temp last. Behind a connection pooler, another program's temporary table could otherwise
         # hide one of the journal's tables.
-        path = f"'{self._quoted_schema}, pg_temp'"
+        path = f"'{self.quoted_schema}, pg_temp'"
         self._calls: Final = {
-            (number, name): call.format(schema=self._quoted_schema, path=path).encode()
-            for number, calls in _CALLS.items()
-            for name, call in calls.items()
+            name: call.format(schema=self.quoted_schema, path=path).encode() for name, call in _CALLS.items()
         }
 
     @property
-    def _location(self) -> str:
+    def location(self) -> str:
+        """The schema and its database, for messages."""
         return f"the schema {self.schema} of database {self.connection.place}"
 
     @property
     def drop_statements(self) -> str:
         """The SQL statements that delete the cluster's tables and routines, and leave the rest of the schema
         alone."""
-        routines = ", ".join(f"{self._quoted_schema}.journal_{name}" for name in _ROUTINES)
-        tables = f"{self._quoted_schema}.journal, {self._quoted_schema}.processes"
+        routines = ", ".join(f"{self.quoted_schema}.journal_{name}" for name in _ROUTINES)
+        tables = f"{self.quoted_schema}.journal, {self.quoted_schema}.processes"
         return f"DROP TABLE {tables}; DROP ROUTINE IF EXISTS {routines}"
 
-    def _call_routine(
-        self, name: str, values: Sequence[bytes], format_1_values: Sequence[bytes] = ()
-    ) -> Rows:
-        if not (self._format and self.connection.is_connected):
-            self._format = 0
-            self._format = self._check_schema()
-        if self._format == 1:
-            try:
-                return self.connection.run(self._calls[1, name], [*values, *format_1_values])
-            except NoJournal:  # The migration drops the functions.
-                self._format = 0
-                if self._check_schema() == 1:
-                    raise
-            self._format = FORMAT
-        return self.connection.run(self._calls[FORMAT, name], values)
+    def _call_routine(self, name: str, values: Sequence[bytes]) -> Rows:
+        if not (self._is_checked and self.connection.is_connected):
+            self._is_checked = False
+            self._check_schema()
+            self._is_checked = True
+        return self.connection.run(self._calls[name], values)
 
     def _query_schema(self, sql: bytes) -> Rows:
         return self.connection.run(sql, [self.schema.encode()])
 
-    def _read_format(self) -> int:
-        [[format_number]] = self.connection.run(f"SELECT {self._quoted_schema}.journal_format()".encode())
+    def read_format(self) -> int:
+        """Returns the number of the schema's format."""
+        [[format_number]] = self.connection.run(f"SELECT {self.quoted_schema}.journal_format()".encode())
         return int(format_number)
 
-    def _check_schema(self) -> int:
-        """Checks the schema and the role's rights, and returns the format."""
+    def _check_schema(self) -> None:
+        """Checks the schema, its format and the role's rights."""
         [[_, has_format, has_tables]] = self._query_schema(_FIND_SCHEMA_SQL)
         if has_format != _SQL_TRUE:
             if has_tables == _SQL_TRUE:
                 raise Incompatible(
-                    f"{self._location} has tables of another program: choose another --database-schema"
+                    f"{self.location} has tables of another program: choose another --database-schema"
                 )
             for [name] in self._query_schema(_FIND_CASE_VARIANT_SQL):
                 raise Incompatible(
-                    f"{self._location} has no journal, but {name.decode()} has one, "
+                    f"{self.location} has no journal, but {name.decode()} has one, "
                     "and --database-schema counts in lower case: "
-                    f'run ALTER SCHEMA "{name.decode()}" RENAME TO {self._quoted_schema}'
+                    f'run ALTER SCHEMA "{name.decode()}" RENAME TO {self.quoted_schema}'
                 )
-            raise NoJournal(f"{self._location} has no journal")
+            raise NoJournal(f"{self.location} has no journal")
         if missing_grants := self._query_schema(_MISSING_GRANTS_SQL):
             remedy = "; ".join(statement.decode() for [statement] in missing_grants)
-            raise Refused(f"the role lacks rights in {self._location}; as its owner, run: {remedy}")
-        format_number = self._read_format()
-        if format_number not in _CALLS:
+            raise Refused(f"the role lacks rights in {self.location}; as its owner, run: {remedy}")
+        format_number = self.read_format()
+        if format_number > FORMAT:
             raise Incompatible(
-                f"{self._location} has format {format_number}, but this release reads formats "
+                f"{self.location} has format {format_number}, but this release reads formats "
                 f"up to {FORMAT}: use the release of Quorate that wrote it, or a later one"
             )
-        return self._check_format_1() if format_number == 1 else format_number
+        if format_number < FORMAT:
+            if self.convert is None:
+                raise OutdatedFormat(f"{self.location} has format {format_number}")
+            self.convert()
+            self._check_schema()
 
-    def _check_format_1(self) -> int:
-        [[is_owner, has_current_name]] = self._query_schema(_CHECK_FORMAT_1)
-        if is_owner != _SQL_TRUE:
-            raise Refused(
-                f"{self._location} has format 1, for which the role must own the schema and its tables: use "
-                "their owner until `quorate cluster upgrade` has converted it"
-            )
-        if has_current_name == _SQL_TRUE:
-            return 1
-        # The schema was renamed, and its format 1 functions still refer to the old name.
-        if not self.migrate():
-            raise JournalError(f"{self._location} was renamed; its conversion waits for a dump or a lock")
-        return self._check_schema()
-
-    def _run_script(self, sql: str) -> None:
+    def run_script(self, sql: str) -> None:
         """Runs SQL statements in the journal's schema, as one transaction. They are sent in a single message,
         so the commit does not have to wait for another message from this process."""
-        settings = f"SET LOCAL search_path = {self._quoted_schema}, pg_temp; SET LOCAL lock_timeout = '1s'"
+        settings = f"SET LOCAL search_path = {self.quoted_schema}, pg_temp; SET LOCAL lock_timeout = '1s'"
         self.connection.run(f"SET TRANSACTION ISOLATION LEVEL READ COMMITTED; {settings}; {sql}".encode())
 
-    def migrate(self) -> bool:
-        """Converts a journal of format 1 to the current format. Returns False if the tables are in use.
-        Raises :class:`JournalError`."""
-        self._format = 0
-        self._run_script(
-            _read_sql_file("migration.sql").replace("@schema.sql@", _read_sql_file("schema.sql"))
-        )
-        if self._read_format() == 1:
-            return False
-        self._warn_of_subscribers(f"there, run `{self.drop_statements}`, drop the empty schema, and load")
-        return True
-
-    def _warn_of_subscribers(self, remedy: str) -> None:
+    def warn_of_subscribers(self, remedy: str) -> None:
+        """Logs a warning if a publication includes the journal's new tables."""
         publication_query = f"SELECT 1 FROM pg_publication_tables WHERE schemaname = '{self.schema}'"
         if self.connection.run(f"{publication_query} AND tablename = 'journal'".encode()):
             log.warning(
-                f"{self._location} has new tables, which its subscribers need: {remedy} "
+                f"{self.location} has new tables, which its subscribers need: {remedy} "
                 f"the output of `pg_dump --schema-only --schema {self.schema}`"
             )
 
@@ -226,15 +177,15 @@ class PostgresJournal:
         if has_format == _SQL_TRUE:
             return
         try:
-            self._run_script(
+            self.run_script(
                 "".join(
                     [
-                        "" if has_schema == _SQL_TRUE else f"CREATE SCHEMA {self._quoted_schema};",
+                        "" if has_schema == _SQL_TRUE else f"CREATE SCHEMA {self.quoted_schema};",
                         # This statement fails if the role may not use the schema. Without it, the search path
                         # would fall through to pg_temp, and temporary tables would be created.
-                        f"SELECT to_regclass('{self._quoted_schema}.journal');",
-                        _read_sql_file("tables.sql"),
-                        _read_sql_file("schema.sql"),
+                        f"SELECT to_regclass('{self.quoted_schema}.journal');",
+                        read_sql_file("tables.sql"),
+                        read_sql_file("schema.sql"),
                         "INSERT INTO journal (seq, base, timeline, writer, cluster, body) "
                         f"VALUES ({first.seq}, {first.base}, {timeline}, {writer}, {cluster}, {body})",
                     ]
@@ -242,14 +193,14 @@ class PostgresJournal:
             )
         except Refused as error:
             raise Refused(
-                f"{error}; to create {self._location}, the role must own the schema, "
+                f"{error}; to create {self.location}, the role must own the schema, "
                 "or be allowed to create it"
             ) from None
         except JournalError:
             if self._query_schema(_FIND_SCHEMA_SQL)[0][1] != _SQL_TRUE:
                 raise
             return
-        self._warn_of_subscribers("there, load")
+        self.warn_of_subscribers("there, load")
 
     async def look(self, report: Report | None = None, forget: Sequence[bytes] = ()) -> JournalState:
         ports = "" if report is None else report.ports
@@ -261,8 +212,6 @@ class PostgresJournal:
             answer
         )
         head = Record(seq, bytes.fromhex(writer), bytes.fromhex(cluster), base, record_timeline)
-        # A format 1 call that had to wait for the migration finds no partitions, and so reports no size.
-        size = size or 0
         state = JournalState(
             head,
             head_age_ms=age_ms,
@@ -270,7 +219,6 @@ class PostgresJournal:
             is_copy=is_copy,
             size=size,
             reports=[_decode_report(fields) for fields in reports],
-            format=self._format,
         )
         self.seek(0 if report is None or report.role == ACTIVE else _standby_search_timeline(state))
         if report is not None and any(row.id == report.id and row.ports != ports for row in state.reports):
@@ -284,7 +232,7 @@ class PostgresJournal:
         address = f"convert_from(decode('{report.address.encode().hex()}', 'hex'), 'UTF8')"
         row = f"SELECT id FROM processes WHERE id = decode('{report.id.hex()}', 'hex') FOR UPDATE SKIP LOCKED"
         update = f"UPDATE processes SET address = {address} WHERE id IN ({row})"
-        self._run_script(f"SET LOCAL synchronous_commit = off; {update}")
+        self.run_script(f"SET LOCAL synchronous_commit = off; {update}")
 
     def seek(self, timeline: int) -> None:
         self.connection.seek(timeline)
@@ -298,9 +246,9 @@ class PostgresJournal:
         ]
 
     async def append(self, record: Record, former: bytes, timeline: int) -> None:
-        seq, writer, cluster, base, record_timeline, body, turns = record
+        seq, writer, cluster, base, record_timeline, body, _ = record
         values = _I64.pack(seq), writer, cluster, _I64.pack(base), _I32.pack(record_timeline), body
-        self._call_routine("append", [*values, former, _I32.pack(timeline)], [_SQL_TRUE if turns else b"\0"])
+        self._call_routine("append", [*values, former, _I32.pack(timeline)])
 
 
 def _standby_search_timeline(state: JournalState) -> int:
@@ -319,7 +267,8 @@ def publishes_all_tables(connection: DatabaseConnection) -> bool:
     return bool(connection.run(b"SELECT 1 FROM pg_publication WHERE puballtables"))
 
 
-def _read_sql_file(name: str) -> str:
+def read_sql_file(name: str) -> str:
+    """Returns the text of ``tables.sql`` or ``schema.sql``."""
     return resources.files(__package__).joinpath(name).read_text(encoding="utf-8")
 
 

@@ -24,9 +24,9 @@ def find_missing_machines(report: Report, active: Report | None) -> list[str]:
     not. ``report`` is the other process's report. That process could not run these state machines after a
     takeover."""
     ports = Ports.decode(report.ports)
-    if active is None or ports.format == 1:  # Older releases do not name their machines.
+    if active is None:
         return []
-    # A process loads its state machines only after it has read the journal.
+    # Release 1.3 loads its state machines only after it has read the journal.
     if report.role == LOADING and not ports.machines:
         return []
     return sorted(set(Ports.decode(active.ports).machines).difference(ports.machines))

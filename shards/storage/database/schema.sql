@@ -1,4 +1,4 @@
--- The options and routines of one cluster's tables. It follows tables.sql or migration.sql.
+-- The options and routines of one cluster's tables. It follows tables.sql, or the conversion of an earlier format.
 --
 -- * The routines only select, insert, update and delete. Any other statement on a table takes a lock that ends
 --   dumps on replicas, or changes what logical subscribers need.

@@ -141,8 +141,7 @@ def test_a_new_standby_knows_what_it_lacks_before_its_next_report(machines, lack
 def test_an_active_process_warns_that_it_lacks_a_machine_of_another():
     def warning(*reports):
         journal_state = JournalState(HEAD, 0, 1, False, MIB, reports)
-        roles = SimpleNamespace(id=b"p0", role="active", warning="", journal_state=journal_state)
-        roles.follower = SimpleNamespace(cache=None)
+        roles = SimpleNamespace(id=b"p0", role="active", journal_state=journal_state)
         return DatabaseProcess(roles, str, "quorate").warning
 
     assert "p0 lacks the machine A of p1" in warning(knowing("p0", "", "active"), knowing("p1", "A"))
@@ -172,7 +171,7 @@ def test_a_standby_gives_way_to_a_ready_one_with_better_machines(active, own, ot
         assert roles.gives_way == gives_way
 
 
-@pytest.mark.parametrize("text", ["", "src=x>", "[]", '{"key": 1}', '{"ports": 1}', '{"format": "new"}'])
+@pytest.mark.parametrize("text", ["", "src=x>", "[]", '{"key": 1}', '{"ports": 1}', '{"machines": 1}'])
 def test_a_row_that_no_process_has_written_is_listed_without_ports(text):
     assert states(described(report("p1", ports=text))) == [("p0", "active"), ("p1", "standby")]
 
