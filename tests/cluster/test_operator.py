@@ -8,7 +8,7 @@ import pytest
 
 from quorate.bench.harness.launcher import CODE, child_environment
 from tests import time_limit
-from tests.compat.former import take_former_release
+from tests.compat.former import RELEASES, take_former_release
 from tests.helpers.chance import SEED, TIMES
 from tests.helpers.devprocess import ROOT
 
@@ -39,14 +39,9 @@ PLANTED = {
         [(f"{HEALTH}/copies.py", "in links.items() if not is_up]", "in ()]")],
     ),
     "two voters stay on one host": (
-        "--real --founders 3 --steps processes --count 2 --seeds 0-8 --former FORMER",
+        "--real --founders 3 --steps processes --count 2 --seeds 0-8",
         "two voters on one",
         [
-            (
-                "shards/runtime/peers/membership.py",
-                "if is_extra_process and theirs.levels",
-                "if False and theirs.levels",
-            ),
             ("shards/engine/balancing/nodes.py", "if usage.host in hosts_with_voter:", "if False:"),
             ("shards/engine/balancing/rules.py", "if len(hosts) < len(usages):", "if False:"),
         ],
@@ -57,7 +52,7 @@ PLANTED = {
 
 @pytest.fixture(scope="module")
 def former(tmp_path_factory):
-    return str(take_former_release(tmp_path_factory.mktemp("former"), "d64f9b6c"))
+    return str(take_former_release(tmp_path_factory.mktemp("former"), RELEASES[-1]))
 
 
 def operate(words, folder, code=CODE):
@@ -86,7 +81,7 @@ def test_real_clusters_keep_their_promises_to_the_operator(seed, former, tmp_pat
 
 @pytest.mark.long("planted-bugs")
 @pytest.mark.parametrize("fault", PLANTED)
-def test_the_operator_finds_a_planted_fault(fault, former, tmp_path):
+def test_the_operator_finds_a_planted_fault(fault, tmp_path):
     # On real processes, timing decides which seed meets the fault, and each takes up to two minutes.
     time_limit.allow(2)
     words, said, changes = PLANTED[fault]
@@ -96,6 +91,6 @@ def test_the_operator_finds_a_planted_fault(fault, former, tmp_path):
         text = (code / "quorate" / file).read_text(encoding="utf-8")
         assert text.count(right) == 1, f"{file} has changed: plant the fault anew"
         (code / "quorate" / file).write_text(text.replace(right, wrong), encoding="utf-8")
-    done = operate([former if word == "FORMER" else word for word in words.split()], tmp_path, code)
+    done = operate(words.split(), tmp_path, code)
     failures = [line for line in done.stdout.splitlines() if " failed: " in line and line.startswith("seed")]
     assert any(words in line for line in failures for words in said.split("|")), done.stdout + done.stderr

@@ -12,7 +12,7 @@ from quorate.primitives.host.moving.export import ACTIVATION, SlotExport
 from quorate.primitives.host.moving.moves import Moves
 from quorate.primitives.host.slots import FrozenSlots, Slots
 from quorate.primitives.wire.records import Command, Move, MoveState, decode_slots, encode_slots
-from quorate.router.session.network.cluster import ClusterUpdates
+from quorate.router.session.calls import SessionContext
 from quorate.shards.engine.jobs.outgoing_moves import OutgoingMove, Phase
 from tests.mutations.registry import Patch, mutation
 from tests.mutations.suites import MOVES, SESSIONS
@@ -211,5 +211,4 @@ def _lease_confirmed_for_frozen_slots(patch: Patch) -> None:
     suites=("returning",),
 )
 def _slots_never_join(patch: Patch) -> None:
-    on_map = ClusterUpdates.on_map
-    patch.setattr(ClusterUpdates, "on_map", lambda self, now_ms, _, blob: on_map(self, now_ms, [], blob))
+    patch.setattr(SessionContext, "must_join", lambda self, slot: False)
