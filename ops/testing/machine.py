@@ -22,7 +22,7 @@ from quorate.primitives.replicated.interruption import WATCHDOG
 from quorate.primitives.types.machine.base import StateMachine
 from quorate.primitives.types.machine.calls import caught
 from quorate.primitives.types.machine.handle import FailedCall, check_id, decode_failed_call
-from quorate.primitives.types.machine.loading import machine_name, register
+from quorate.primitives.types.machine.loading import register
 from quorate.primitives.types.machine.machine import MachineMachine, Op, QueryOp
 from quorate.primitives.types.machine.values import encode_arguments
 from quorate.primitives.wire.codec import Key, Value, read_key, read_value
@@ -108,7 +108,7 @@ class Caller:
         command raises another error, raises ``QuorateError`` with that error as its ``__cause__``. After an
         error, the state is unchanged."""
         kind = self._machine.kind
-        args: list[Any] = [machine_name(kind), kind.VERSION, command]
+        args: list[Any] = [kind.NAME, kind.VERSION, command]
         body = encode_arguments(arguments)
         answer = self._send(
             self._machine._primitive, type=MachineMachine.TYPE, op=Op.CALL, args=args, body=body
@@ -160,7 +160,7 @@ class TestedMachine:
         self._applier: Final = Applier(GroupId(1), self._rows, machines(), unix_clock=lambda: self.unix_ms)
         self._applier.initialize([_SLOT], _EPOCH)
         self._caller: Final = Caller(self)
-        args, body = create_arguments("", "tested", MachineMachine.TYPE, 0, machine_name(kind).encode())
+        args, body = create_arguments("", "tested", MachineMachine.TYPE, 0, kind.NAME.encode())
         create_answer = self._caller._send(
             CATALOG_ID, type=Type.CATALOG, op=CatalogOp.CREATE, args=args, body=body
         )
@@ -214,13 +214,13 @@ class TestedMachine:
         return bool(self._command(Op.DROP, check_id(id)))
 
     def _command(self, op: int, *extra_args: int) -> Value:
-        args = [machine_name(self.kind), self.kind.VERSION, *extra_args]
+        args = [self.kind.NAME, self.kind.VERSION, *extra_args]
         answer = self._caller._send(self._primitive, type=MachineMachine.TYPE, op=op, args=args, body=b"")
         return read_value(answer.result)
 
     def ask(self, query: str, *arguments: Value) -> Any:
         """Returns the result of a query."""
-        args: list[Any] = [machine_name(self.kind), self.kind.VERSION, query]
+        args: list[Any] = [self.kind.NAME, self.kind.VERSION, query]
         return read_value(self._query(QueryOp.ASK, args, encode_arguments(arguments)))
 
     def _query(self, op: int, args: list[Any], body: bytes) -> bytes:
@@ -270,8 +270,8 @@ class TestedMachine:
                 (records,) = applier.runner.run([record], [], self._now_ms, self.unix_ms)
                 answer = self._apply([encode_request(one) for one in records])
                 applier.runner.on_applied(records)
-            failures = list(applier.comparing.failures)
-            applier.comparing.failures.clear()
+            failures = list(applier.reports.failures)
+            applier.reports.failures.clear()
             if failures:
                 raise QuorateError(failures[0])
             return _raise_if_error(answer) if isinstance(record, Command) else answer

@@ -22,7 +22,7 @@ from quorate.primitives.host.rows.layout import (
 from quorate.primitives.host.rows.tables import Tables
 from quorate.primitives.host.slots import Slots
 from quorate.primitives.host.timers import is_user_timer
-from quorate.primitives.host.user_machines.comparing import is_deleted_or_stopped
+from quorate.primitives.host.user_machines.digest_rows import is_deleted_or_stopped
 from quorate.primitives.replicated.machine import View
 from quorate.primitives.wire.claims import Claim
 from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId, Revision, SlotId

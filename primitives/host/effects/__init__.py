@@ -1,5 +1,4 @@
-"""Runs users' state machines from feature level 16 on: a call runs once, on the leader, and the log has only
-its effects.
+"""Runs users' state machines: a call runs once, on the leader, and the log has only its effects.
 
 Theory of operation
 -------------------
@@ -22,9 +21,6 @@ and runs her resent call on the applied rows. So the code of a call may run agai
 
 Replicas cannot run a timer or ``session_ended`` either. They store it as a *due call*. The leader runs it,
 and its effects remove it.
-
-The trap: an entry below level 16 changes rows without changing the stamp. So a leader runs calls only when
-its group has applied an entry of level 16, after which no such entry can follow.
 
 - ``records.py``: the format of effects in the log. Start reading here.
 - ``applying.py``, ``due.py``: what every replica does

@@ -24,7 +24,7 @@ from quorate.primitives.host.partitions.instances import Instance, Instances
 from quorate.primitives.host.rows.layout import HostTimer, decode_target
 from quorate.primitives.host.rows.tables import HOST_WRITES_PER_ROW, Tables
 from quorate.primitives.host.slots import Slots
-from quorate.primitives.host.user_machines.comparing import NEW_DIGEST_ROW
+from quorate.primitives.host.user_machines.digest_rows import NEW_DIGEST_ROW
 from quorate.primitives.host.user_machines.failing import Failing
 from quorate.primitives.replicated.machine import Result
 from quorate.primitives.wire.limits import ROWS_PER_COMMAND_MAX

@@ -8,15 +8,21 @@ from functools import partial
 from typing import Any, Final
 
 from quorate.primitives.errors import Code, InvariantViolation, MachineMissing
+from quorate.primitives.host.context import HostContext
 from quorate.primitives.host.effects.drafts import Draft
 from quorate.primitives.host.effects.due import TIMER_KEYS
 from quorate.primitives.host.effects.records import Action
 from quorate.primitives.host.execution import FAILED_TEXT, ROWS_TEXT
-from quorate.primitives.host.user_machines.comparing import DivergenceDetector
-from quorate.primitives.host.user_machines.guarding import CallFailed, Guard
+from quorate.primitives.host.user_machines.digest_rows import DigestRows, refuses_calls
+from quorate.primitives.host.user_machines.reports import MachineReports
 from quorate.primitives.replicated.interruption import WATCHDOG, Call, Interrupted
 from quorate.primitives.replicated.machine import OK, Result
 from quorate.primitives.wire.records import U64, shorten_error
+
+
+class CallFailed(Exception):
+    """A call to a user's state machine ended without a result. The message is the error text for the
+    caller."""
 
 
 class CallInvoker:
@@ -24,18 +30,18 @@ class CallInvoker:
     state. A call that fails leaves its draft unchanged. The methods' argument ``identity`` lets the watchdog
     recognize a resent call."""
 
-    __slots__ = ("_comparing", "_group", "_guard")
+    __slots__ = ("_context", "_digests", "_reports")
 
-    def __init__(self, group: int, comparing: DivergenceDetector, guard: Guard) -> None:
-        self._group: Final = group
-        self._comparing: Final = comparing
-        self._guard: Final = guard
+    def __init__(self, context: HostContext, digests: DigestRows, reports: MachineReports) -> None:
+        self._context: Final = context
+        self._digests: Final = digests
+        self._reports: Final = reports
 
     def run_command(self, draft: Draft, identity: object, op: int, args: list[Any], body: bytes) -> Result:
         """Runs a client's command, and returns its answer."""
         instance = draft.instance
-        if self._comparing.is_stopped(instance):
-            return Code.MACHINE_FAILED, self._comparing.explain_stop(instance)
+        if refuses_calls(instance):
+            return Code.MACHINE_FAILED, self._digests.explain_stop(instance)
         try:
             code, text = self._call_guarded(
                 draft, identity, partial(instance.machine.apply, draft, op, args, body)
@@ -50,7 +56,7 @@ class CallInvoker:
         if code >= Code.SESSION_LOST:
             draft.start_over()
         if draft.failure:
-            self._guard.log_failure(instance, draft.failure)
+            self._reports.warn(instance, draft.failure, self._context.group_time_ms)
         return code, shorten_error(code, text)
 
     def run_due(self, draft: Draft, key: bytes, row: bytes) -> Result:
@@ -69,7 +75,7 @@ class CallInvoker:
             reason = draft.failure or str(error) or type(error).__name__
         if reason:
             draft.start_over()
-            self._comparing.report(instance, reason)
+            self._reports.report(instance, reason)
             if is_timer:
                 machine.keep_timer(draft, name, row)
             else:
@@ -109,8 +115,7 @@ class CallInvoker:
             if watchdog is None:
                 return function(), None
             class_name = instance.config.decode(errors="replace")
-            call = Call(draft.name, class_name, self._group, draft.revision, draft.log_time_ms)
-            call.identity, call.is_due = identity, not draft.session
+            call = Call(draft.name, class_name, draft.revision, identity, is_due=not draft.session)
             if not watchdog.is_forbidden(call, instance.key[1].revision):
                 return watchdog.run(call, function), None
             reason = f"the leader was started with --stop-machine for {draft.name}: restart it without that"

@@ -142,6 +142,7 @@ class Draft(Context):
         return failure is not None
 
     def start_over(self) -> None:
+        """Undoes the call's changes so far, and resets its limits."""
         self.has_exceeded()
         try:
             self._tables.rollback()

@@ -18,7 +18,7 @@ from quorate.primitives.host.effects.records import BOOKKEEPING_TABLE, DUE_KEYS,
 from quorate.primitives.host.partitions.instances import Instance, Instances
 from quorate.primitives.host.rows.layout import TARGET_TIMER, HostTimer, decode_target
 from quorate.primitives.host.rows.tables import Tables
-from quorate.primitives.host.user_machines.comparing import is_deleted_or_stopped
+from quorate.primitives.host.user_machines.digest_rows import is_deleted_or_stopped
 from quorate.primitives.wire.records import U32
 
 REMIND_MS: Final = 1000

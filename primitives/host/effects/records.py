@@ -20,8 +20,6 @@ from typing import Any, Final, NamedTuple
 from msgspec import msgpack
 from xxhash import xxh3_64_digest
 
-from quorate.primitives.wire.records import Internal, Type
-
 HEAD: Final = struct.Struct(">8s8sQBI")
 PART_BYTES: Final = 1 << 20
 FIRST_STAMP: Final = bytes(8)
@@ -61,8 +59,7 @@ class MachineOp:
     """The operation codes of internal records for user-written state machines. Never renumber them."""
 
     MARK: Final = 0
-    """Does nothing. It is logged so that a group which no client uses still gets a log entry with the current
-    feature level."""
+    """Does nothing. No leader logs it, but stored logs may have it."""
     RUN: Final = 1
     """A request in the leader's queue to run a due timer or hook, with the arguments ``[target, key]``. After
     running the call, the leader logs an ``EFFECTS`` record in its place."""
@@ -70,9 +67,6 @@ class MachineOp:
     """The effects of a due timer or hook. The arguments are ``[target]``, and the body has the effects."""
     PART: Final = 3
     """One part of a large payload. The arguments are ``[target, index]``, and the body has the part."""
-
-
-MARK: Final = Internal(Type.MACHINE, MachineOp.MARK, [], b"")
 
 
 class Payload(NamedTuple):

@@ -54,8 +54,7 @@ class Instance:
         """Slot, primitive and partition."""
         self.machine: Final = machine
         self.is_user_machine: Final = digests is not None
-        """Whether a user wrote the state machine, so that its replicas are checked for divergence; see
-        ``comparing.py``."""
+        """Whether a user wrote the state machine."""
         self._digests: Final = digests
         self.type: Final = type
         self.config: Final = config
@@ -68,19 +67,16 @@ class Instance:
 
     @property
     def digest(self) -> bytes | None:
-        """The partition's digest row, or None if there is none. The digest is used to compare the replicas of
-        a user-written state machine; see ``comparing.py``."""
+        """The partition's digest row, or None if there is none; see ``user_machines/digest_rows.py``."""
         return None if self._digests is None else self._digests.get(self.target)
 
     def set_digest(self, row: bytes) -> None:
-        """Stores the partition's digest row. It holds a running hash, which is used to detect divergence
-        between the replicas of a user-written state machine. Does nothing for built-in types."""
+        """Stores the partition's digest row. Does nothing for built-in types."""
         if self._digests is not None:
             self._digests.put(self.target, row)
 
     def drop_digest(self) -> None:
-        """Removes the partition's digest row. It holds a running hash, which is used to detect divergence
-        between the replicas of a user-written state machine. Does nothing for built-in types."""
+        """Removes the partition's digest row. Does nothing for built-in types."""
         if self._digests is not None:
             self._digests.delete(self.target)
 
@@ -174,7 +170,7 @@ class Instances:
     def make(self, key: Target, machine: Machine, type: int, config: bytes) -> Instance:
         """Creates the in-memory object for the partition ``key``, without storing a row."""
         digests = None
-        if machine.IS_COMPARED:
+        if machine.IS_USER_WRITTEN:
             self.has_user_machines = True
             digests = self.slot_table(key[0], HostTable.DIGEST)
         moved = self._moved.get(key[0])

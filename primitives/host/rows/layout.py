@@ -144,7 +144,7 @@ class HostTable:
     """Maps a slot to the id of the move that is copying the slot's rows into this group."""
     DIGEST: Final = 15
     """Maps a partition's address (``TARGET``) to the digest and checkpoint of its user-written state machine;
-    see ``comparing.py``."""
+    see ``digest_rows.py``."""
     MARK: Final = 16
     """Maps a partition's address (``TARGET``) to a :class:`Mark`, which says whether the partition is
     draining, held or idle."""

@@ -1,7 +1,8 @@
-"""Limits the harm that a user-written state machine can do. From feature level 16 on, its commands are run by
+"""Limits the harm that a user-written state machine can do. Its commands, timers and hooks are run by
 ``../effects/``.
 
-- ``guarding.py``: runs a user's state machine's queries, and below feature level 16 all its code
-- ``comparing.py``: stops a state machine whose replicas have diverged
-- ``failing.py``: stores and reports failed timers and hooks
+- ``querying.py``: runs a state machine's queries
+- ``failing.py``: tracks the state machines that have failed timers and hooks
+- ``reports.py``: collects errors and stopped state machines for the node's log and status
+- ``digest_rows.py``: the row that says whether a state machine is stopped
 """

@@ -1,7 +1,7 @@
 """Stores the failed timer and hook calls of a user's state machine, until they are retried or dropped.
 
-The rows are in the part of table 0 that exports leave out. The rows contain no error text, since the text may
-differ between replicas. Writing them does not count against a call's limit of rows.
+The rows are in the part of table 0 that exports leave out. They contain no error text, which only the
+leader's log has. Writing them does not count against a call's limit of rows.
 """
 
 from __future__ import annotations

@@ -17,9 +17,9 @@ from quorate.primitives.types.machine.base import StateMachine as StateMachine
 from quorate.primitives.types.machine.base import StateTable as StateTable
 from quorate.primitives.types.machine.base import command as command
 from quorate.primitives.types.machine.base import query as query
-from quorate.primitives.types.machine.loading import machine_name
 from quorate.primitives.types.machine.machine import MachineMachine, Op, QueryOp
 from quorate.primitives.types.machine.values import encode_arguments
+from quorate.primitives.types.machine.versions import check_declared
 from quorate.primitives.wire.codec import Key, Value, encode_key, read_key, read_value
 from quorate.primitives.wire.limits import INT_MAX
 from quorate.primitives.wire.position import Position
@@ -91,7 +91,8 @@ class Machine(WatchedHandle):
         self._class = ""
         self._version = 0
         if isinstance(kind, type) and issubclass(kind, StateMachine):
-            self._class, self._version = machine_name(kind), kind.VERSION
+            check_declared(kind)
+            self._class, self._version = kind.NAME, kind.VERSION
         elif isinstance(kind, str):
             self._class, _, version = kind.partition(":")
             if version and not version.isdecimal():
@@ -118,13 +119,8 @@ class Machine(WatchedHandle):
         self, query: str, *arguments: Value, read: ReadLevel | None = None, auto_upgrade: bool = False
     ) -> Any:
         """Returns the result of the query with this name, or None if the machine does not exist. Raises
-        UpgradeNeeded if the machine runs an older version than ``kind``, and ``kind`` is declared with
-        ``version=``. With ``auto_upgrade``, the call upgrades the machine instead of raising, which needs the
-        right to write.
-
-        A query may answer from an older version's rows if ``kind`` lacks ``version=``, or if it is the
-        first class with that keyword and the node does not have it yet. So deploy the nodes before the
-        clients."""
+        UpgradeNeeded if the machine runs an older version than ``kind``. With ``auto_upgrade``, the call
+        upgrades the machine instead of raising, which needs the right to write."""
         args: list[Any] = [self._class, self._version, query]
         body = encode_arguments(arguments)
         try:

@@ -1,8 +1,6 @@
 """Says which modules belong to the project of a user's state machine, and which to libraries.
 
-The distinction matters twice. A seal, the fingerprint of a class, hashes only the project's code. And after
-each call, only the project's constants are restored. Clusters store seals, so this rule must stay the same in
-every release.
+After each call, only the project's constants are restored; see ``constants.py``.
 """
 
 from __future__ import annotations

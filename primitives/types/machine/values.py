@@ -1,15 +1,13 @@
-"""Converts the keys and values that a user's state machine stores or returns, from feature level 14 on.
+"""Converts the keys and values that a user's state machine stores or returns.
 
 A result may be a tuple, an enum or a dataclass, since the state machine never reads a result back. A stored
 value of such a type would come back as another type, and ``row is State.PAID`` would silently be false. So
-storing such a value raises an error, whose message says how to convert the value. Below feature level 16
-every replica computes these errors, so their texts cannot change.
+storing such a value raises an error, whose message says how to convert the value.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, MappingView
-from contextvars import ContextVar
+from collections.abc import Iterator, Mapping, MappingView
 from dataclasses import fields, is_dataclass
 from datetime import datetime
 from enum import Enum
@@ -21,9 +19,6 @@ from quorate.primitives.wire.limits import VALUE_DEPTH_MAX
 from quorate.primitives.wire.unreadable import Unreadable
 
 _SCALARS: Final = frozenset((type(None), bool, int, float, str, bytes))
-count_part: Final[ContextVar[Callable[[], None] | None]] = ContextVar("count_part", default=None)
-"""A callback that counts one step for each container in a converted value. It is set only below feature level
-16."""
 
 
 def encode_stored_key(key: object) -> bytes:
@@ -47,20 +42,14 @@ def encode_stored_value(value: Any) -> bytes:
         raise
 
 
-def encode_sent_value(value: Any) -> bytes:
-    """Encodes a value for clients: a result, or an event."""
+def encode_output(value: Any) -> bytes:
+    """Encodes a value for clients: a result, or an event. Accepts every type that a typed table can hold."""
     try:
         return encode_value(value)
     except TypeError:
         pass
-    return encode_value(_to_plain(value, (), True))
-
-
-def encode_output(value: Any) -> bytes:
-    """Encodes a result or an event from feature level 16 on. Accepts what :func:`encode_sent_value` does,
-    plus every type that a typed table can hold."""
     try:
-        return encode_sent_value(value)
+        return encode_value(_to_plain(value, (), True))
     except TypeError:
         pass
     from quorate.primitives.wire.typed_codec import (
@@ -93,9 +82,6 @@ def _to_plain(value: Any, path: tuple[object, ...], converts: bool) -> Any:
     ``converts`` is true, and otherwise raise a TypeError that names their ``path``."""
     if type(value) in _SCALARS or isinstance(value, datetime):
         return value
-    # Count steps, since a list may contain the same nested list many times.
-    if (count := count_part.get()) is not None:
-        count()
     if len(path) == VALUE_DEPTH_MAX:
         raise TooLarge(f"the value is nested deeper than {VALUE_DEPTH_MAX} levels")
     if type(value) is list:

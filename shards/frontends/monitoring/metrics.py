@@ -90,7 +90,7 @@ class GroupTotals:
             applier = applying.opened
             if applier is not None:
                 self.state_bytes += applier.overlay_bytes + applier.cache_bytes
-                self.stopped_machines += len(applier.comparing.alarms)
+                self.stopped_machines += len(applier.reports.alarms)
                 for machine in applier.failing.list_machines():
                     self.failed_calls[machine.kind] += machine.kept
             if replica.role != Role.LEADER:

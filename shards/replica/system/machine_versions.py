@@ -10,21 +10,10 @@ from quorate.shards.replica.system.node_labels import (
 from quorate.shards.replica.system.state import ClusterState, Member, NodeState
 
 
-def accepted_machine_versions(state: ClusterState) -> dict[str, frozenset[int]]:
-    """Returns, for each user-defined state machine, the versions whose calls leaders accept."""
-    machines = common_machine_versions(state.members.values())
-    if all(member.state != NodeState.LOST for member in state.members.values()):
-        return machines
-    return {
-        name: frozenset(version for version in versions if not members_lacking_version(state, name, version))
-        for name, versions in machines.items()
-    }
-
-
 def members_lacking_version(state: ClusterState, name: str, version: int) -> list[Member]:
-    """Returns the members that lack ``version`` of the state machine ``name``. Leaders refuse calls to that
-    version as long as there are such members. Version 0 stands for the lowest version in any member's
-    labels."""
+    """Returns the members, other than lost ones, that lack ``version`` of the state machine ``name``.
+    Leaders refuse calls to that version as long as there are such members. Version 0 stands for the lowest
+    version in any member's labels."""
     versions_by_node = {
         node: parse_machine_versions(node_member.labels).get(name, frozenset())
         for node, node_member in state.members.items()
@@ -33,7 +22,7 @@ def members_lacking_version(state: ClusterState, name: str, version: int) -> lis
     return [
         member
         for node, member in state.members.items()
-        if version not in versions_by_node[node] and (member.state != NodeState.LOST)
+        if version not in versions_by_node[node] and member.state != NodeState.LOST
     ]
 
 

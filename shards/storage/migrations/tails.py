@@ -57,9 +57,9 @@ def apply_tail(
             if needs_flush(entry.data) or applier.overlay_bytes > _FLUSH_BYTES:
                 flush(index, membership)
             replay(applier, entry.data)
-            for failure in applier.comparing.failures:
+            for failure in applier.reports.failures:
                 logs.log.error(failure)
-            applier.comparing.failures.clear()
+            applier.reports.failures.clear()
         elif entry.kind == EntryKind.MEMBERSHIP:
             membership = decode_membership(entry.data)
         index = entry.index

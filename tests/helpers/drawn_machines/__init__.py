@@ -6,9 +6,4 @@
 
 The classes have tables, timers, holds and up to four versions. Results, rows and events are compared after
 each call. A failure prints the calls and the path of the drawn module.
-
-``Module(seed)`` draws classes without ``version=``, which previous releases can run. With ``declares=True``,
-some or all versions have the keyword. The classes also run on other versions of Python, and against releases
-1.0 and 1.1: see ``git grep -l drawn_machines tests``. ``tests/compat/test_old_machine_stores.py`` opens the
-state machines that those releases wrote.
 """

@@ -10,26 +10,27 @@ from quorate.primitives.errors import ERRORS, Code, QuorateError
 from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_catalog_entry
 from quorate.primitives.host.partitions.history import read_event
 from quorate.primitives.host.rows.layout import TARGET
+from quorate.primitives.types.machine.loading import load
 from quorate.primitives.types.machine.machine import MachineMachine, Op, QueryOp
 from quorate.primitives.wire.codec import encode_value, read_key, read_value
 from quorate.primitives.wire.ids import CATALOG_ID, PrimitiveId
 from quorate.primitives.wire.records import Type
 from tests.helpers.drawn_machines.calls import Comparison
 from tests.helpers.local_group import Session
-from tests.helpers.machine_modules import forgetting_classes, load_at
+from tests.helpers.machine_modules import forgetting_classes
 
 SLOT = 7
 TYPE = MachineMachine.TYPE
 
 
 @contextmanager
-def loaded(module, folder, level):
-    """Loads the module as a node does at this feature level. Later tests do not see its classes."""
+def loaded(module, folder):
+    """Loads the module as a node does. Later tests do not see its classes."""
     module.write(folder)
     sys.path.insert(0, str(folder))
     try:
         with forgetting_classes():
-            load_at(level, module.name)
+            load(module.name)
             yield
     finally:
         sys.path.remove(str(folder))

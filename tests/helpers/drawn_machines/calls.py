@@ -36,9 +36,9 @@ class Comparison:
             await self._cancel(name, client, owner=self.any_name())
         elif chance < 0.3:
             await self.both("ask", name, "read", *arguments)
-        elif chance < 0.38 and self.module.declares:
+        elif chance < 0.38:
             await self.both("ask_as", name, random.randint(1, self.module.versions), "read", *arguments)
-        elif chance < 0.44 and self.module.declares:
+        elif chance < 0.44:
             await self.both("upgrade", name, client, random.randint(1, self.module.versions))
         else:
             version = random.choice((1, self.deployed, self.deployed))
@@ -81,7 +81,7 @@ class Comparison:
         except quorate.UpgradeNeeded:
             return "UpgradeNeeded"
         except quorate.QuorateError as error:
-            return str(error).partition(" in V")[0].partition(". To replace it")[0]
+            return str(error).partition(" in V")[0]
 
     def _compare(self, what, found, wanted):
         if repr(found) != repr(wanted):  # Unlike ==, this tells 1 from True, and sees the order of a dict.

@@ -48,8 +48,8 @@ CALLS = (
     "seen.append(self.$helper($key, $value))",
     "self.timers[$key] = self.after($delay, self.$helper, $key, $value)",
 )
-# Half of the modules lack these, because below feature level 14 they fail a call before it does much.
-NEWER_READS = (
+# Half of the modules lack these.
+DICT_READS = (
     "len($table)",
     "list($table.keys())",
     "repr(list($table.values()))[:60]",
@@ -61,7 +61,7 @@ NEWER_READS = (
     "($table != {})",
     "(value in $table.values())",
 )
-NEWER_WRITES = (
+DICT_WRITES = (
     "seen.append($table.setdefault($key, $value))",
     "seen.append(list($table.popitem()))",
     "$table.update({$key: $value}, a=value)",
@@ -72,7 +72,7 @@ NEWER_WRITES = (
     "$table.clear()",
     "self.cancel($value)",
 )
-# For modules with `version=`. Only a leaf goes into a new row, so rows neither get deeper nor have cycles.
+# Only a leaf goes into a new row, so rows neither get deeper nor have cycles.
 NEW_ROWS = ("[0]", "{'z': [], 'a': 2}", "[[1], {'z': []}]", "{'z': leaf($row)}", "[leaf($row)] * 2")
 ROWS = ("$table.get($key)", "rows.get(key)", "$table.setdefault($key, [[]])", "value")
 IN_PLACE = (
@@ -147,43 +147,31 @@ def block(head, *lines):
 
 
 class Module:
-    """Has the classes ``V1``, ``V2`` and so on. A version's conversion, if any, is ``convert_VERSION``.
+    """Has the classes ``V1``, ``V2`` and so on.
 
     Commands use the helper ``outer``, which uses ``inner``. So a chain of timers has at most two links.
-
-    With ``declares``, the versions from ``first_declared`` on say ``version=``, and convert with ``from_N``.
-    The methods of all versions then change rows in place.
     """
 
-    def __init__(self, seed, delays=(1, 2, 5), *, declares=False):
+    def __init__(self, seed, delays=(1, 2, 5)):
         self.random = random = Random(seed)
-        self.name = f"declared_{seed}" if declares else f"drawn_{seed}"
+        self.name = f"drawn_{seed}"
         self.versions = random.choice((1, 2, 3, 3, 4, 4))
-        self._styles = random.choice((["manual"], ["manual", "super", "super and branch", "branches"]))
-        is_newer = seed % 2
-        self._converting = []
+        uses_dict_methods = seed % 2
         self._writes = [
             *random.sample(WRITES, 7),
-            *random.sample(NEWER_WRITES, 3 * is_newer),
+            *random.sample(DICT_WRITES, 3 * uses_dict_methods),
             *IN_EVERY_MODULE,
         ]
         self._patterns = {
             "table": ["rows", "self.t0"],
             "key": ["key"] * 3 + [repr(key) for key in random.sample(KEYS, 2)],
             "value": ["value", "$read", repr(random.choice(VALUES))],
-            "read": random.sample(READS, 3) + random.sample(NEWER_READS, 4 * is_newer),
+            "read": random.sample(READS, 3) + random.sample(DICT_READS, 4 * uses_dict_methods),
             "delay": [str(delay) for delay in delays],
         }
-        self.declares, self.first_declared, self.classes = declares, self.versions + 1, ""
-        if declares:
-            self.first_declared, self.classes = random.randint(1, self.versions), FUNCTIONS
-            if self.first_declared > 3:
-                # With a branch, V3 may run two conversions in one step. They would share the rows that
-                # setdefault returns, and pass a later from_2. Plain Python cannot predict that guess.
-                self._styles = [style for style in self._styles if "branch" not in style]
-            self._writes += [*random.sample(IN_PLACE, 6), "$table[$key] = $new", "change($row)"] * 2
-            self._patterns |= {"row": ROWS, "new": NEW_ROWS}
-        self.classes += "\n".join(self._class(version + 1) for version in range(self.versions))
+        self._writes += [*random.sample(IN_PLACE, 6), "$table[$key] = $new", "change($row)"] * 2
+        self._patterns |= {"row": ROWS, "new": NEW_ROWS}
+        self.classes = FUNCTIONS + "\n".join(self._class(version + 1) for version in range(self.versions))
 
     def write(self, folder):
         """Writes the file, and prints its path for the report of a failed test."""
@@ -194,8 +182,6 @@ class Module:
     def _class(self, version):
         self._patterns["table"].append(f"self.t{version}")
         parts = [f"NAME = {self.name!r}", "t0 = quorate.StateTable()", COMMON] if version == 1 else []
-        is_declared = version >= self.first_declared
-        parts += [] if is_declared else [f"VERSION = {version}"]
         parts.append(f"t{version} = quorate.StateTable()")
         parts.append(block("def tables(self):", f"return {', '.join(self._patterns['table'][1:])}"))
         methods = {"inner": [], "outer": ["inner"]} | {name: ["inner", "outer"] for name in COMMANDS}
@@ -204,33 +190,16 @@ class Module:
                 mark = "@quorate.command\n" if name in COMMANDS else ""
                 inherited = [f"seen.append(super().{name}(key, value))"] * 3 if version > 1 else []
                 parts.append(mark + self._method(f"{name}(self, key, value)", helpers, inherited))
-        reads = self._fill("change($table.get($key))\n" * self.declares + "return [$read, $read]")
+        reads = self._fill("change($table.get($key))\nreturn [$read, $read]")
         parts.append(block("@quorate.query\ndef read(self, key, value):", "rows = self.t1", reads))
         base = f"V{version - 1}" if version > 1 else "quorate.StateMachine"
-        if is_declared:
-            return block(f"class V{version}({base}, version={version}):", *parts, *self._conversions(version))
-        if version > 1 and self.random.random() < 0.7:
-            self._converting.append(version)
-            # A later class's branch would run this conversion with that class's helpers.
-            helpers = ["inner"] if self._styles == ["manual"] else []
-            parts.append(self._method(f"convert_{version}(self, key='a', value={version})", helpers, []))
-            parts.append(block("def upgraded(self, former):", *self._upgraded(version)))
-        return block(f"class V{version}({base}):", *parts)
+        return block(f"class V{version}({base}, version={version}):", *parts, *self._conversions(version))
 
     def _conversions(self, version):
         """The required conversion, and some that replace those of earlier classes."""
         for former in range(1, version):
             if former == version - 1 or self.random.random() < 0.3:
                 yield self._method(f"from_{former}(self, key='a', value={version})", ["inner", "outer"], [])
-
-    def _upgraded(self, version):
-        branches = [block(f"if former < {one}:", f"self.convert_{one}()") for one in self._converting]
-        return {
-            "manual": [f"self.convert_{version}()"],
-            "branches": branches,
-            "super": ["super().upgraded(former)", f"self.convert_{version}()"],
-            "super and branch": ["super().upgraded(former)", branches[-1]],
-        }[self.random.choice(self._styles)]
 
     def _method(self, signature, helpers, more):
         self._patterns["helper"] = helpers

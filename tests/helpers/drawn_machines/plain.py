@@ -62,28 +62,6 @@ class Table(UserDict):
         return self.data.popitem()
 
 
-class CopyingTable(Table):
-    """A table of a class without ``version=``."""
-
-    lent = frozenset()
-    """The keys whose values ``setdefault`` has returned in this call. Those are not copied."""
-
-    def __getitem__(self, key):
-        return self.data[key] if key in self.lent else separate(self.data[key])
-
-    def __setitem__(self, key, value):
-        if key in self.lent and key in self and self[key] is value:
-            return
-        self.lent -= {key}
-        super().__setitem__(key, separate(value))
-
-    def setdefault(self, key, default):
-        if key not in self:
-            self[key] = default
-        self.lent |= {key}
-        return self[key]
-
-
 class StateTable:
     def __set_name__(self, owner, name):
         self.name = name
@@ -101,15 +79,12 @@ class State:
 class StateMachine:
     """An object serves one call or conversion."""
 
-    is_declared = False
-
-    def __init_subclass__(cls, version=None):
-        if version:
-            cls.VERSION, cls.is_declared = version, True
+    def __init_subclass__(cls, version):
+        cls.VERSION = version
 
     def __init__(self, host, state, session):
         self.host, self.state, self.session = host, state, session
-        stored, state.tables = state.tables, defaultdict(Table if self.is_declared else CopyingTable)
+        stored, state.tables = state.tables, defaultdict(Table)
         for name, table in stored.items():
             state.tables[name].data = separate(table.data)
 
@@ -168,7 +143,7 @@ class Plain:
         return getattr(self._machine(copy(self.states[name])), method)(*separate(arguments))
 
     def ask_as(self, name, version, method, *arguments):
-        if version > self.states[name].version and self.names[f"V{version}"].is_declared:
+        if version > self.states[name].version:
             raise UpgradeNeeded
         return self.ask(name, method, *arguments)
 
@@ -193,15 +168,13 @@ class Plain:
         new.version, new.tables = old.version, deepcopy(old.tables)
 
     def _convert(self, state, client, wanted):
-        """The highest class with its own ``from_N`` converts version N. If there is none, the next version
-        does, however its ``upgraded`` is written."""
+        """The highest class with its own ``from_N`` converts version N."""
         state.version = state.version or wanted
         while state.version < wanted:
             method = f"from_{state.version}"
             owners = [one for one in range(1, wanted + 1) if method in vars(self.names[f"V{one}"])]
-            state.version = max(owners, default=state.version + 1)
-            machine = self._machine(state, client)
-            getattr(machine, method if owners else f"convert_{state.version}", lambda: None)()
+            state.version = max(owners)
+            getattr(self._machine(state, client), method)()
 
     def _machine(self, state, session=0):
         return self.names[f"V{state.version}"](self, state, session)

@@ -8,16 +8,13 @@ from tests.helpers.chance import SEED, TIMES
 from tests.helpers.drawn_machines.applied import SLOT, compare_in, loaded
 from tests.helpers.drawn_machines.classes import Module
 from tests.helpers.local_group import Group
-from tests.helpers.machine_modules import level as level
 
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.parametrize("declares", [False, True], ids=["old", "declared"])
-@pytest.mark.parametrize("seed", range(1000 * SEED, 1000 * SEED + 24 * TIMES))
-async def test_a_machine_behaves_like_plain_python(seed, declares, level, tmp_path):
-    module, group = Module(seed, declares=declares), Group(slots=[SLOT])
-    group.entry_level = level
-    with loaded(module, tmp_path, level):
+@pytest.mark.parametrize("seed", range(1000 * SEED, 1000 * SEED + 48 * TIMES))
+async def test_a_machine_behaves_like_plain_python(seed, tmp_path):
+    module, group = Module(seed), Group(slots=[SLOT])
+    with loaded(module, tmp_path):
         differences = await compare_in(group, module)
     assert not differences, differences[0]

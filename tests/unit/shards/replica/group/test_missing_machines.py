@@ -6,7 +6,7 @@ import pytest
 
 from quorate.bench.verify.workloads.machine import Tally
 from quorate.primitives.errors import Code
-from quorate.primitives.types.machine.loading import CLASSES, machine_name
+from quorate.primitives.types.machine.loading import CLASSES
 from quorate.primitives.types.machine.machine import MachineMachine, Op, QueryOp
 from quorate.primitives.wire.codec import encode_value
 from quorate.primitives.wire.operations import Refused
@@ -14,7 +14,7 @@ from quorate.primitives.wire.records import CommandBatch, encode_batch
 from quorate.shards.replica.group.admission import UNKNOWN, PartitionTable, check_batch, check_machine
 from tests.helpers.local_group import EPOCH, OnePrimitive
 
-NAME = machine_name(Tally)
+NAME = Tally.NAME
 
 
 def test_a_call_without_a_class_needs_the_version_that_runs(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -18,9 +18,9 @@ def short_limits(monkeypatch):
     monkeypatch.setattr(machine_watchdog, "LEADER_CALL_MIN_S", 0.03)
 
 
-def run(function, identity=1, name="shop", is_due=False):
-    call = Call(name, "Shop", 1, 1, 0)
-    call.identity, call.is_due = identity, is_due
+def run(function, identity=1, name="shop", is_due=False, is_replayed=False):
+    call = Call(name, "Shop", 1, identity, is_due=is_due)
+    call.is_replayed = is_replayed
     return WATCHDOG.get().run(call, function)
 
 
@@ -96,6 +96,22 @@ def test_a_burst_of_endless_commands_shortens_only_the_commands_of_its_state_mac
             run(compute, identity=2)
         run(compute, identity=3, is_due=True)
         run(compute, identity=4, name="other")
+
+
+def test_a_replayed_call_has_a_limit_of_its_own_and_is_never_refused(monkeypatch):
+    def compute():
+        end_s = time.thread_time() + 0.1
+        while time.thread_time() < end_s:
+            pass
+        return "done"
+
+    with run_machine_watchdog([], handles_signals=True):
+        with pytest.raises(Interrupted):
+            run(compute)
+        assert run(compute, is_replayed=True) == "done"
+        monkeypatch.setattr(machine_watchdog, "REPLAYED_CALL_S", 0.05)
+        with pytest.raises(Interrupted):
+            run(compute_for_ever, is_replayed=True)
 
 
 def test_a_call_that_may_have_deposed_its_leader_twice_is_refused(monkeypatch):
