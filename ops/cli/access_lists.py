@@ -5,10 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Any, Literal
 
-from quorate.ops.cli.exits import Failure
-from quorate.primitives.errors import ProtocolError
-from quorate.router.wire.answers import AccessList, AccessPage
-from quorate.shards.engine.admin.outcome import WRONG_ARGUMENTS
+from quorate.router.wire.answers import AccessPage
 
 Ask = Callable[..., Awaitable[Any]]
 """A function that sends an admin operation to the cluster and returns its answer."""
@@ -32,20 +29,5 @@ async def fetch_access_rows(ask: Ask, listed: ListName) -> list[Any]:
 
 
 async def _fetch_page(ask: Ask, list_name: ListName | None, cursor: str) -> AccessPage:
-    try:
-        page: AccessPage = await ask("access", list_name or "", cursor)
-    except (Failure, ProtocolError) as error:
-        # A leader of an older release cannot page, so ask it for the whole list. Do that only for the first
-        # page, because later the whole list would repeat rows that were already fetched.
-        if WRONG_ARGUMENTS not in str(error) or cursor:
-            raise
-        full_list: AccessList = await ask("access")
-        page = {
-            "on": full_list["on"],
-            "you": full_list["you"],
-            "your_token": full_list.get("your_token", ""),
-            "user_count": len(full_list["users"]),
-            "rows": [] if list_name is None else full_list[list_name],
-            "behind": None,
-        }
+    page: AccessPage = await ask("access", list_name or "", cursor)
     return page

@@ -33,6 +33,7 @@ earlier names are suggested first."""
 _TYPE_GROUPS: Final = tuple(type_info.commands for type_info in TYPES)
 """The names of the command groups of the primitive types."""
 _SHOWN_MAX: Final = 3
+NO_RESEAL: Final = "no longer exists, since nodes accept every edit of a state machine: remove it"
 
 
 def explain_unknown_command(program: App, app: App, path: str, word: str, rest: Sequence[str]) -> str:
@@ -105,6 +106,8 @@ def _usage(app: App, path: str, name: str) -> str:
 def explain_unknown_option(error: UnknownOption) -> str:
     """Returns the error message for an unknown option. The message may suggest a similar option, or putting
     ``--`` before a value that starts with a dash."""
+    if error.name == "--reseal":
+        return f"--reseal {NO_RESEAL}"
     command = error.command
     text = f"unknown option {error.name}"
     near = get_close_matches(error.name, list(command.options), 1, 0.6)

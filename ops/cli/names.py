@@ -33,7 +33,7 @@ async def names(client: Client, kind: str, prefix: str) -> AsyncIterator[str]:
             str(one[field]) for one in await fetch_access_rows(client.admin, list_name)
         ):
             yield name
-    elif kind == "namespace":  # List those with a quota first: older nodes report no others.
+    elif kind == "namespace":  # A namespace may have a quota, but no primitives.
         with_quota = dict.fromkeys(str(one["namespace"]) for one in (await client.admin("quotas"))["quotas"])
         for name in with_quota:
             yield name

@@ -38,6 +38,7 @@ from apscheduler.schedulers.base import STATE_RUNNING
 from quorate.ops.integrations.clients import SharedHandles, check_options, check_seconds, wait_for_call
 from quorate.ops.integrations.mirror import Mirror
 from quorate.ops.integrations.outages import outage_of, retry_in_background
+from quorate.ops.integrations.pickles import unpickle
 from quorate.primitives.errors import QuorateError, TooLarge
 from quorate.primitives.handles.watch import Event
 from quorate.primitives.types.map.handle import Entry
@@ -299,7 +300,7 @@ class JobStore(BaseJobStore):
 
     def _load(self, kind: Any, record: Any) -> Any:
         job = kind.__new__(kind)
-        job.__setstate__(pickle.loads(record["job"]))
+        job.__setstate__(unpickle(record["job"]))
         job._scheduler, job._jobstore_alias = self._scheduler, self._alias
         return job
 

@@ -2,8 +2,7 @@
 
 The cluster's clock stops during an outage, so an entry's time to live may end late. The cache therefore
 relies on the time to live only to free space. Each entry also has a *deadline* on the wall clock, after which
-readers treat the entry as missing. Older releases must still be able to read the entries, so the deadline is
-stored in one of two forms:
+readers treat the entry as missing. The deadline is stored in one of two forms:
 
 - A *stamp* is a suffix after the pickled value. ``pickle.loads`` ignores it, and it costs no extra round
   trip.
@@ -11,8 +10,8 @@ stored in one of two forms:
   large values that are stored in parts. A note records the value's ``Entry.expires``, and is valid only while
   that is unchanged. So a note survives an increment, but no other write.
 
-An entry without a stamp or a note expires only by its time to live. That happens if an older release wrote
-the entry, or if the writer died before it wrote the note.
+An entry without a stamp or a note expires only by its time to live. That happens if the writer died before
+it wrote the note.
 """
 
 from __future__ import annotations
@@ -34,18 +33,18 @@ MARGIN_S: Final = 600.0
 """Extra time to live, in seconds, for the map entry that records a cache entry's deadline. That record must
 outlive the cache entry, even if the cache entry's Raft group is down for a while and its timer pauses."""
 _STAMP: Final = struct.Struct(">dc")
-"""The layout of the deadline suffix that is appended to a pickled value. It has the deadline, and one letter
-that says whether ``set`` or ``add`` wrote the value. No other value ends with a letter: a pickle ends with a
-full stop, and a reference to a large value's parts ends with a digit."""
-_STAMP_OF_SET: Final = b"S"
-_STAMP_OF_ADD: Final = b"A"
+"""The layout of the deadline suffix that is appended to a pickled value. It has the deadline, and one letter.
+No other value ends with a letter: a pickle ends with a full stop, and a reference to a large value's parts
+ends with a digit."""
+_LETTERS: Final = (b"S", b"A")
+"""New stamps have the first letter. Stored entries may have either."""
 _NO_NOTE: Final = (math.inf, None)
 """The default for a cache entry that has no separate deadline record. Such a record is a pair (deadline,
 ``Entry.expires``)."""
 
 
 def _is_stamped(stored: Any) -> bool:
-    return isinstance(stored, bytes) and stored.endswith((_STAMP_OF_SET, _STAMP_OF_ADD))
+    return isinstance(stored, bytes) and stored.endswith(_LETTERS)
 
 
 def _deadline(stored: Any, note: Any) -> float:
@@ -58,13 +57,13 @@ def _note_key(key: str | bytes) -> bytes:
     return b"until " + (hashlib.sha256(key.encode()).digest() if isinstance(key, str) else key)
 
 
-def add_stamp(value: Any, ttl: float | None, *, is_added: bool = False) -> Any:
+def add_stamp(value: Any, ttl: float | None) -> Any:
     """Appends the deadline to a pickled value, and returns the result. Returns the value unchanged if it has
     no ``ttl``, is not a pickle, or is too large. Call :func:`write_deadline_notes` after storing the
     value."""
     if ttl is None or not isinstance(value, bytes) or len(value) + _STAMP.size > WHOLE_BYTES_MAX:
         return value
-    return value + _STAMP.pack(time.time() + ttl, _STAMP_OF_ADD if is_added else _STAMP_OF_SET)
+    return value + _STAMP.pack(time.time() + ttl, _LETTERS[0])
 
 
 def write_deadline_notes(
@@ -97,11 +96,7 @@ def _read_notes(large: LargeMap, values: Mapping[Any, Any], timeout: float) -> d
 def _is_overdue(entry: Entry[Any], note: Any) -> bool:
     if entry.expires is None or _deadline(entry.value, note) > time.time():
         return False
-    if not _is_stamped(entry.value):
-        return bool(note[1] == entry.expires)
-    # An older release's ``touch`` extends the entry without updating its deadline suffix. So trust the suffix
-    # of an ``add`` entry only if the entry is unchanged: it may be a lock that ``touch`` has renewed.
-    return entry.value.endswith(_STAMP_OF_SET) or entry.revision == entry.created
+    return _is_stamped(entry.value) or bool(note[1] == entry.expires)
 
 
 def drop_overdue(large: LargeMap, values: Mapping[Any, Any], *, timeout: float) -> dict[Any, Any]:

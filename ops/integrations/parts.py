@@ -19,8 +19,7 @@ A program that removes an owner also removes the parts. If the program dies in b
 removes them. The sweep also renames any ``new/`` record that is too old. The slow writer's own rename then
 fails, and so does its call.
 
-A single Raft group serves the sorted map, and writes each part twice. Older releases cannot read parts: a
-worker makes the message a dead letter, a caller fails to decode the result, and a cache returns None.
+A single Raft group serves the sorted map, and writes each part twice.
 """
 
 from __future__ import annotations
@@ -54,8 +53,7 @@ OWNER_WRITE_LIMIT_S: Final = 60.0
 ``new/`` record. Within this time, the writer must write the entry or message that refers to the value.
 Otherwise a sweep may remove the parts."""
 _REFERENCE_PREFIX: Final = b"N.parts "
-"""The prefix of every reference to parts. The prefix is also a valid pickle of None, so the cache of an older
-release reads a reference as a miss."""
+"""The prefix of every reference to parts."""
 
 Owner = dict[str, Any]
 """Identifies the map entry or queued task that refers to a large value. For a map entry, the dict has the

@@ -10,6 +10,7 @@ import trio
 
 from quorate.ops.cli.common import administer
 from quorate.ops.cli.exits import Failure
+from quorate.ops.cli.mistakes import NO_RESEAL
 from quorate.ops.kubernetes.api import Api, ApiError, Object, path_of
 from quorate.ops.kubernetes.cluster_client import ANSWER_TIMEOUT_S, connect_to_cluster, remove_member
 from quorate.ops.kubernetes.objects import (
@@ -78,6 +79,8 @@ class ClusterReconciler:
             cluster["spec"]
         ):
             return Outcome([Condition("Ready", False, "Refused", reason)])
+        if "reseal" in (cluster["spec"].get("settings") or {}):  # Helm does not upgrade the definitions.
+            return Outcome([Condition("Ready", False, "Refused", f"settings.reseal {NO_RESEAL}")])
         for desired in self.objects(cluster).all(replicas_of(cluster["spec"])):
             await find_owned(self._api, cluster, path_to(desired))  # Check all owners before any write.
         if cluster["spec"].get("database"):

@@ -66,12 +66,7 @@ def _refers_to(reference: Object, resource: Object) -> bool:
 async def find_owned(api: Api, resource: Object, path: str) -> Object | None:
     """Returns the resource's object at a path, or None if there is none. Raises :class:`Conflict` if the
     object belongs to something else."""
-    try:
-        existing = await api.find(path)
-    except ApiError as error:
-        if error.reason != "Forbidden":
-            raise
-        existing = await api.find_by_patch(path)  # The chart of 0.9.0 grants only `create` and `patch`.
+    existing = await api.find(path)
     if existing is not None and not belongs_to(existing, resource):
         raise Conflict(existing, resource)
     return existing

@@ -88,8 +88,7 @@ def spread_fields(spec: Object, labels: dict[str, str]) -> Object:
 
 def backup_affinity(spec: Object) -> Object:
     """Returns the affinity of a backup's pod. The pod prefers the hosts that ``nodeSelector`` selects, but
-    does not require them. Up to release 0.9.0, backups ran on any host, so the backup volume may be bound to
-    another host."""
+    does not require them, because the backup volume may already be bound to another host."""
     affinity: Object = deepcopy(spec.get("affinity", {}))
     affinity.pop("podAntiAffinity", None)  # Anti-affinity to the nodes could leave no host for a backup.
     if labels := spec.get("nodeSelector"):

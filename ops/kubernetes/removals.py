@@ -41,7 +41,7 @@ from quorate.router.client.client import Client
 DELETE_WAIT_S: Final = 10.0
 """Seconds that one reconciliation of a cluster waits for a primitive's deletion. The deletion continues
 afterwards, and the next reconciliation waits again."""
-_LEGACY_ENTRY: Final = re.compile(r'\{"uid": "[^"]+", "place": \[.+\]\}')
+_ENTRY_WITHOUT_CLUSTER: Final = re.compile(r'\{"uid": "[^"]+", "place": \[.+\]\}')
 
 
 def primitive_address(resource: Object) -> tuple[str, str, str]:
@@ -155,7 +155,7 @@ class PrimitiveRemovals:
             )
             await adopt(self._api, cluster, emptied)
             return {}
-        uid = cluster["metadata"]["uid"]  # Entries of earlier releases lack this UID.
+        uid = cluster["metadata"]["uid"]  # A stored entry may lack this UID.
         entries = {name: json.loads(text) for name, text in (config_map.get("data") or {}).items()}
         return {name: entry for name, entry in entries.items() if entry.get("cluster", uid) == uid}
 
@@ -183,12 +183,12 @@ def _labels(cluster: Object) -> dict[str, str]:
 
 
 def _is_unlabelled_record(config_map: Object) -> bool:
-    """Whether a config map looks like a list of primitives to delete that an earlier release wrote, and that
-    was then restored from a backup. Such a config map has neither labels nor owners."""
+    """Whether a config map looks like a list of primitives to delete that was written without labels, and
+    then lost its owners in a restore from a backup."""
     if (
         config_map["metadata"].get("ownerReferences")
         or MANAGED_BY in labels_of(config_map)
         or config_map.get("binaryData")
     ):
         return False
-    return all(_LEGACY_ENTRY.fullmatch(text) for text in (config_map.get("data") or {}).values())
+    return all(_ENTRY_WITHOUT_CLUSTER.fullmatch(text) for text in (config_map.get("data") or {}).values())

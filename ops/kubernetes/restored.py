@@ -52,7 +52,7 @@ def is_restored(data: Path, backup: Path, *, is_running: bool) -> bool:
         return not name or name == backup.name or backup.is_dir()
     try:
         chosen = find_newest(backup)
-        if name is None:  # 0.9.0 recorded nothing, and always restored the newest backup.
+        if name is None:  # A restore without a record took the newest backup.
             return backup.is_dir() and chosen.stat().st_mtime <= (data / "admission").stat().st_mtime
     except (Failure, OSError):
         return False

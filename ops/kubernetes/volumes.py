@@ -29,7 +29,7 @@ async def record_size(api: Api, cluster: Object, pods: int) -> None:
 
 
 async def protect_claims(api: Api, cluster: Object, pods: int) -> None:
-    """Protects the pods' claims from pruning. Nodes of 0.9.0 do not do that themselves."""
+    """Protects the pods' claims from pruning. A node does that too, but only once its pod runs."""
     for claim in await _fetch_claims(api, cluster, pods):
         if _is_cluster_claim(claim, cluster) and (changes := no_prune_patch(claim)):
             await patch_if_unchanged(api, claim, changes)
@@ -48,8 +48,8 @@ async def previous_size(api: Api, cluster: Object) -> int:
     own_claims = [claim for claim in claims if _is_cluster_claim(claim, cluster)]
     if recorded_size := max(map(_recorded_size, own_claims), default=0):
         return max(recorded_size, min(desired_replicas, len(own_claims)))
-    # Earlier releases did not record the size. A restored cluster gets its second pod only after the restore,
-    # so two claims prove that the cluster exists.
+    # No claim records the size. A restored cluster gets its second pod only after the restore, so
+    # two claims prove that the cluster exists.
     return desired_replicas if cluster["spec"].get("restore") and len(own_claims) > 1 else 0
 
 

@@ -13,6 +13,7 @@ from typing import Any, Final, Literal, get_args, get_origin, get_type_hints
 import msgspec
 
 from quorate.ops.cli.exits import Failure
+from quorate.ops.cli.mistakes import NO_RESEAL
 from quorate.ops.cli.toml_files import normalize_key, read_table
 from quorate.ops.nodes.config import data_directory
 from quorate.ops.nodes.hosts import parse_address
@@ -35,6 +36,8 @@ def read_file(path: Path, *, with_data: bool = True) -> Options:
         key = normalize_key(raw_key)
         if key in _RESERVED_KEYS:
             raise Failure(f"{path}: this release does not support {raw_key!r}")
+        if key == "reseal":
+            raise Failure(f"{path}: {raw_key!r} {NO_RESEAL}")
         if key not in types:
             nearest = difflib.get_close_matches(key, types, n=1, cutoff=0.0)[0]
             raise Failure(f"{path}: unknown key {raw_key!r}; did you mean {nearest!r}?")

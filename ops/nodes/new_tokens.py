@@ -16,8 +16,7 @@ _SECRET_LENGTH: Final = 32
 """The secret's length in characters, which gives 160 bits."""
 _MEMORY_KIB: Final = 19 * 1024
 _ROUNDS: Final = 2
-"""The Argon2 time cost. Verifying a token with it takes about 20 ms on a node of an older release. The cost
-can be low, because the secret is too long to guess."""
+"""The Argon2 time cost. It can be low, because the secret is too long to guess."""
 
 
 def new_token(user: str, note: str = "") -> tuple[str, Token]:

@@ -1,8 +1,5 @@
 """Encodes and decodes the fields of an export's lines. An import restores exactly the exported bytes, even
 after jq or JavaScript has rewritten the lines: see :func:`_is_portable_json` and :func:`_keeps_form`.
-
-That guarantee was added after release 1.0 without a new format version, which is safe. Release 1.0 can read
-``value_cbor``. It refuses a file that has ``key_integer``, ``exact``, or a text in place of an integer.
 """
 
 from __future__ import annotations

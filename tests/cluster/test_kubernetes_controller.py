@@ -90,19 +90,23 @@ async def test_backups_are_jobs_whose_volumes_outlive_them() -> None:
             assert api.has(path("persistentvolumeclaims", "now-backup", "api/v1"))
 
 
+async def test_a_cluster_with_the_removed_setting_reseal_is_refused_before_any_pod_restarts() -> None:
+    with fake().serving() as api, refusing() as address:
+        create(api, "Cluster", "shop", allowPlaintext=True)
+        api.put(resource("clusters", "shop"), {"spec": {"settings": {"reseal": ["Orders:1"]}}})
+        async with controlled(api, lambda cluster: [address]):
+            await until(lambda: "remove it" in condition(api, "clusters", "shop", "Ready").get("message", ""))
+        assert not api.has(path("statefulsets", "shop"))
+
+
 async def test_no_resource_waits_for_a_controller_when_it_is_deleted() -> None:
     """Else Kubernetes could never delete its namespace once the controller is gone."""
     with fake().serving() as api, refusing() as address:
         create(api, "Cluster", "shop", allowPlaintext=True)
         create(api, "Primitive", "users", cluster="shop", type="map", removal="Delete")
-        create(api, "Primitive", "old", cluster="shop", type="map", removal="Delete")
-        users, old = resource("primitives", "users"), resource("primitives", "old")
-        earlier = {"finalizers": ["example.org/other", "quorate.internal/primitive"]}
-        api.put(old, {"metadata": earlier})  # As earlier releases did.
-        record = path("configmaps", "shop-primitives", "api/v1")
+        users, record = resource("primitives", "users"), path("configmaps", "shop-primitives", "api/v1")
         async with controlled(api, lambda cluster: [address]):
-            await until(lambda: api.has(record) and len(api.get(record).get("data", ())) == 2)
-            await until(lambda: api.get(old)["metadata"]["finalizers"] == ["example.org/other"])
+            await until(lambda: api.has(record) and "users" in api.get(record).get("data", ()))
         api.remove(users)
         assert not api.has(users)
         assert "users" in api.get(record)["data"]  # The next controller deletes its contents.

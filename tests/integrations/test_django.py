@@ -156,18 +156,18 @@ def test_a_timeout_counts_by_the_wall_clock(
     assert cache.get("added") == value
 
 
-def test_older_releases_share_the_entries(
+def test_entries_are_read_with_any_stamp_or_none(
     cache: Cache, quorate_client: quorate.blocking.Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    older: Any = quorate_client.map("django cache")
+    entries: Any = quorate_client.map("django cache")
     cache.set_many({"text": "a", "count": 1, "renewed": 1}, 600)
-    assert cache.add("lock", "mine", 600)
-    assert (pickle.loads(older.get(":1:text")), older.increment(":1:count")) == ("a", 2)
-    older.put(":1:old", pickle.dumps("b"), ttl=7200)
-    assert older.set_ttl(":1:lock", 7200) and older.set_ttl(":1:renewed", 7200)
+    assert (pickle.loads(entries.get(":1:text")), entries.increment(":1:count")) == ("a", 2)
+    entries.put(":1:plain", pickle.dumps("b"), ttl=7200)
+    entries.put(":1:added", entries.get(":1:text")[:-1] + b"A", ttl=7200)
+    assert entries.set_ttl(":1:renewed", 7200)
+    assert cache.get("added") == "a"
     stand_still(monkeypatch, 3600)
-    assert not cache.add("lock", "yours")
-    assert cache.get_many(["count", "renewed", "lock", "old"]) == {"renewed": 1, "lock": "mine", "old": "b"}
+    assert cache.get_many(["count", "renewed", "added", "plain"]) == {"renewed": 1, "plain": "b"}
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.helpers.archives import unpack
+from tests.compat.former import RELEASES, take_former_release
 from tests.kubernetes.control_plane import CONTROL_PLANE, ControlPlane
 
 
@@ -23,11 +23,15 @@ def kubernetes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ControlPlan
 
 
 @pytest.fixture(scope="module")
-def previous(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The folder with the previous release's charts."""
-    folder = tmp_path_factory.mktemp("charts")
-    unpack(Path(__file__).with_name("charts-0.9.0.tar.gz"), folder)
-    return folder
+def last_release(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The folder with the last release's sources."""
+    return take_former_release(tmp_path_factory.mktemp("release"), RELEASES[-1])
+
+
+@pytest.fixture(scope="module")
+def previous(last_release: Path) -> Path:
+    """The folder with the last release's charts."""
+    return last_release / "ops" / "deploy" / "helm"
 
 
 @pytest.fixture

@@ -101,7 +101,7 @@ class Shop:
         return self.kubernetes.get(self.namespace, *arguments)
 
     def deployer(self, *more_kinds: str) -> str:
-        """Creates an account with the least rights that the chart of 0.9.0 needs. Returns Helm's option."""
+        """Creates an account with the least rights that the previous chart needs. Returns Helm's option."""
         kinds = "configmaps,services,serviceaccounts,roles,rolebindings,pdb,networkpolicies,statefulsets"
         for role, verbs, resources in (
             ("objects", "get,create,patch,delete", ",".join([kinds, *more_kinds])),

@@ -29,7 +29,7 @@ from quorate.bench.verify.postgres.server import OWNER, PASSWORD, Postgres, unpr
 from quorate.ops.kubernetes.objects import VERSION
 from quorate.ops.nodes.issuing import create_ca, create_node
 from quorate.primitives.levels import LEVEL
-from tests.compat.former import LEVELS, take_former_release
+from tests.compat.former import LEVELS, RELEASES, get_name
 from tests.helpers.databases import a_server, new_schema
 from tests.helpers.devprocess import ROOT
 from tests.helpers.waiting import GUARD_S
@@ -49,7 +49,6 @@ from tests.time_limit import allow
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("kubernetes")]
 
-RELEASE_1_0 = "16af584d"
 KINDS = {"chart": ChartShop, "controller": ControllerShop}
 KERNEL_SETTINGS = (
     "kernel/keys/root_maxbytes",
@@ -77,15 +76,10 @@ def settings_before() -> dict[str, str]:
 
 
 @pytest.fixture(scope="module")
-def release_1_0(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return take_former_release(tmp_path_factory.mktemp("release"), RELEASE_1_0)
-
-
-@pytest.fixture(scope="module")
 def kubelets(
-    tmp_path_factory: pytest.TempPathFactory, release_1_0: Path, settings_before: dict[str, str]
+    tmp_path_factory: pytest.TempPathFactory, last_release: Path, settings_before: dict[str, str]
 ) -> Iterator[Kubelets]:
-    """The Kubernetes cluster, with the images ``quorate:test`` and ``quorate:1.0``."""
+    """The Kubernetes cluster, with the images ``quorate:test`` and ``quorate:last``."""
     if folder := os.environ.get("CLUSTER"):
         yield Kubelets(Path(folder).resolve())
         return
@@ -94,7 +88,8 @@ def kubelets(
         pytest.skip(reason)
     allow(2)
     kubelets.script("image", "test", ROOT / CONTAINERFILE, compiled_wheel())
-    kubelets.script("image", "1.0", release_1_0 / CONTAINERFILE, pure_wheel(release_1_0, "1.0.0"))
+    last_wheel = pure_wheel(last_release, f"{get_name(RELEASES[-1])}.0")
+    kubelets.script("image", "last", last_release / CONTAINERFILE, last_wheel)
     with kubelets.running():
         yield kubelets
 
@@ -387,15 +382,15 @@ def test_the_manuals_sidecar_logs_in_with_a_certificate_that_its_program_lacks(n
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_locks_and_counts_survive_an_upgrade_from_1_0(
-    namespace: Namespace, release_1_0: Path, kind: str
+def test_locks_and_counts_survive_an_upgrade_from_the_last_release(
+    namespace: Namespace, last_release: Path, kind: str
 ) -> None:
     shop = KINDS[kind](namespace)
-    shop.use(release_1_0, "1.0")
-    with shop.in_use() as client:  # The client stays at 1.0.
+    shop.use(last_release, "last")
+    with shop.in_use() as client:  # The client stays at the last release.
         shop.use(ROOT, "test")
         shop.heal()
-        assert shop.level() == LEVELS[RELEASE_1_0]
+        assert shop.level() == LEVELS[RELEASES[-1]]
         client.counts_on()
         namespace.follow(manual("quorate cluster upgrade"))
         assert shop.level() == LEVEL

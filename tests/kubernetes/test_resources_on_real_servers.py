@@ -21,7 +21,6 @@ from quorate.ops.kubernetes.api import Object, path_of
 from quorate.ops.kubernetes.objects import VERSION, ClusterObjects, path_to
 from quorate.ops.kubernetes.volumes import PODS_ANNOTATION
 from quorate.testing import Node
-from tests.compat.former import take_former_release
 from tests.helpers.devprocess import CODE, ROOT, environment, quorate
 from tests.helpers.waiting import wait_until
 from tests.kubernetes.control_plane import ControlPlane
@@ -124,11 +123,6 @@ def account(kubernetes: ControlPlane, tmp_path_factory: pytest.TempPathFactory) 
     return folder
 
 
-@pytest.fixture(scope="module")
-def former(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return take_former_release(tmp_path_factory.mktemp("former"), "2cee5d30")
-
-
 @pytest.fixture
 def site(kubernetes: ControlPlane, namespace: str, account: Path, node: Node) -> Site:
     return Site(kubernetes, namespace, account, node.address)
@@ -219,8 +213,8 @@ def test_a_reinstalled_chart_keeps_its_claims(site: Site) -> None:
 
 
 @pytest.mark.usefixtures("any_rights")
-def test_a_new_controller_takes_over_the_objects_of_the_last_release(site: Site, former: Path) -> None:
-    with site.controlled(former):
+def test_a_new_controller_takes_over_the_objects_of_the_last_release(site: Site, last_release: Path) -> None:
+    with site.controlled(last_release):
         site.start_shop()
     before = site.uids()
     site.kubectl('patch cluster shop --type=merge -p {"spec":{"image":"quorate:next"}}')
@@ -255,9 +249,9 @@ def test_a_backups_claim_grows_or_a_condition_says_why_not(site: Site) -> None:
 
 
 @pytest.mark.parametrize("is_former", [False, True])
-def test_a_restored_namespace_keeps_its_data(site: Site, former: Path, is_former: bool) -> None:
+def test_a_restored_namespace_keeps_its_data(site: Site, last_release: Path, is_former: bool) -> None:
     """As with Velero, objects lose their UIDs, owners and status, and primitives come after their cluster."""
-    with site.controlled(former if is_former else CODE):
+    with site.controlled(last_release if is_former else CODE):
         site.start_shop()
     saved = [
         item

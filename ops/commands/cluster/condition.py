@@ -95,8 +95,7 @@ class Contention(TypedDict):
 class Verdict(TypedDict, total=False):
     """The command computes these keys from the answers of all nodes. If the answering node cannot reach
     another node, the command asks that other node directly. Either all keys are present, or none are. They
-    are missing if the answering node does not report its health in time, or if its release supports no
-    feature level above 2.
+    are missing if the answering node does not report its health in time.
 
     Each item of ``slow`` has the fields of the [log line](docs/run/monitor.md#slow-calls). It also has ``at``
     in seconds since 1970, the ``node`` that served the call, and ``where`` most of the time went.
@@ -167,8 +166,7 @@ class HealthCheck:
 
     def __init__(self, client: Client, ask_directly: Ask) -> None:
         """``ask_directly`` fetches the status of nodes over direct connections. It is used for nodes that the
-        client's own node cannot reach. It is also used for nodes of an older release, which do not support
-        the usual request."""
+        client's own node cannot reach."""
         self._client: Final = client
         self._ask_directly: Final = ask_directly
         self._ids: Final = SessionIds()
@@ -228,8 +226,8 @@ class HealthCheck:
 
     def with_versions(self, status: NodeStatus) -> NodeStatus:
         """Returns ``status`` with the versions and feature levels that :meth:`ask` has learned from the other
-        nodes. ``status`` lacks them because a node knows only its own version, and the oldest releases report
-        no feature level."""
+        nodes. ``status`` lacks them because a node knows only its own version, and no level until it has
+        joined."""
         sections = {} if self._overview is None else self._overview.sections
         rows = {row["node"]: row for row in sections.get("nodes", ())}
         nodes: list[Node] = []

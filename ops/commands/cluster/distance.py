@@ -6,7 +6,7 @@ from typing import Annotated, Final, Literal
 
 from quorate.ops.cli.arguments import Flag, Seconds
 from quorate.ops.cli.common import DEFAULTS, CommonOptions, administer
-from quorate.ops.cli.exits import Failure, UsageError, notice
+from quorate.ops.cli.exits import UsageError, notice
 from quorate.ops.cli.output import Answer, write_result
 from quorate.ops.cli.program import Parameter
 from quorate.ops.cli.values import show_seconds
@@ -20,9 +20,6 @@ _TIMING_FIELDS: Final[
     ("election_s", "election timeout"),
     ("heartbeat_s", "heartbeat"),
     ("session_timeout_min_s", "shortest session timeout"),
-)
-_OLD_LEADER_MESSAGE: Final = (
-    "the leader of group 0 runs an older release, which lacks this setting: upgrade every node"
 )
 
 
@@ -51,8 +48,6 @@ async def timing(
         requested_ms = [-1 if one is None else round(min(one, 1e9) * 1000) for one in (election, heartbeat)]
         async with changing(common) as client:
             timeouts = await administer(client, "timing", *requested_ms)
-    if "election_s" not in timeouts:
-        raise Failure(_OLD_LEADER_MESSAGE)
     if election is not None and timeouts["session_timeout_min_s"] * 1000 > SESSION_TIMEOUT_MS_MIN:
         notice(
             "running programs keep their session timeouts: restart those "
@@ -92,8 +87,6 @@ async def leader_zone(
     else:
         async with changing(common) as client:
             cluster = await administer(client, "leader-zone", zone or "")
-    if "leader_zone" not in cluster:
-        raise Failure(_OLD_LEADER_MESSAGE)
     preferred_zone = cluster["leader_zone"]
     return await write_result(
         common.write, Answer({"leader_zone": preferred_zone}, preferred_zone or "no zone is preferred")

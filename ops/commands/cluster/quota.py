@@ -86,7 +86,7 @@ async def set_(
             text = f"{quota_flag(kind)} {limit}: expected 1 or more"
             raise UsageError(f"{text}; `quorate quota remove` removes a quota")
     async with changing(common) as client:
-        if limits.keys() == {QuotaKind.KEYS}:  # Nodes of an older release know only ``quota-set``.
+        if limits.keys() == {QuotaKind.KEYS}:  # The output for keys alone has other fields.
             answer = await administer(client, "quota-set", namespace, keys)
         else:
             pairs = [part for pair in limits.items() for part in pair]

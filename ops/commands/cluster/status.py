@@ -9,10 +9,9 @@ command waits up to 3 s for leaders, for nodes to connect, and for replicas that
 **Before you restart a node**, repeat `quorate status --replicas` until it exits with code 0. The check also
 fails if a replica is on a full disk, if a group has too few replicas, or if a group has two replicas on one
 host. A group with fewer than three replicas needs all of them to be up. If the cluster cannot give such a
-group more replicas, the command warns and exits with code 0. Nodes below feature level 5 are asked directly,
-at their client addresses.
+group more replicas, the command warns and exits with code 0.
 
-**During an upgrade**, `release` is each node's version, or `unknown` if the node is too old to tell.
+**During an upgrade**, `release` is each node's version, or `unknown` if the node has not reported it.
 `max level` is the highest [feature level](docs/run/upgrade.md#feature-levels) that the node supports, and
 `level` is the cluster's feature level. `-w simple` prints rows of the kinds `release` and `cluster`.
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import operator
+import sys
 import threading
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
@@ -184,6 +185,14 @@ class Backend(BaseKeyValueStoreBackend):
         """Returns the URL unchanged, since it never contains a secret. Celery's own method would parse it,
         and fail on a URL with several hosts."""
         return str(self.url or "quorate://")
+
+    def exception_to_python(self, exc: Any) -> Any:
+        """Finds Quorate's own errors in the public module, if the stored module is not loaded. It may no
+        longer exist."""
+        module = str(exc.get("exc_module")) if isinstance(exc, dict) else ""
+        if module.startswith("quorate.") and module not in sys.modules:
+            exc = {**exc, "exc_module": "quorate"}
+        return super().exception_to_python(exc)
 
     def exception_safe_to_retry(self, exc: BaseException) -> bool:
         """Lets ``result_backend_always_retry`` repeat calls that have timed out."""

@@ -79,6 +79,7 @@ def test_keys_of_the_file_are_the_flags_names_and_flags_win(tmp_path: Path) -> N
         ("groups = 1\nGROUPS = 2", "'groups' is given twice"),
         ("zzz = 1", "unknown key 'zzz'; did you mean"),
         ("http = '127.0.0.1:1'", "this release does not support 'http'"),
+        ("reseal = ['Orders:1']", "'reseal' no longer exists, since nodes accept every edit"),
         ("groups = 'many'", "groups = 'many': expected a whole number"),
         ("groups = true", "groups = True: expected a whole number"),
         ("allow-plaintext = 'perhaps'", "expected true or false"),

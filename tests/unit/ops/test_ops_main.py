@@ -71,6 +71,8 @@ def test_a_global_option_needs_its_value() -> None:
         ("counter set c 9223372036854775808", "beyond 64 bits"),
         ("lock run n", "COMMAND is missing"),
         ("serve --name n1", "--data is missing"),
+        ("serve --reseal Orders:1", "--reseal no longer exists"),
+        ("serve --reseal=all", "of a state machine: remove it"),
         ("serve --http 127.0.0.1:1", "unknown option --http"),
         ("dev --nodes 0", "--nodes 0: expected a number from 1 to 9"),
         ("dev --replicas 4", "--replicas 4: expected a number from 1 to 3"),

@@ -138,8 +138,8 @@ async def get(entries: Map, key: KeyArgument, /) -> Answer | None:
 async def check(entries: Map, key: KeyArgument, revision: Revision, /) -> Answer:
     """Check that a key has the given revision, without changing anything.
 
-    As a step of `quorate transact`, it makes the other steps conditional on that revision. Needs feature
-    level 15. Exit code 4: the revision differs.
+    As a step of `quorate transact`, it makes the other steps conditional on that revision. Exit code 4: the
+    revision differs.
 
     Parameters
     ----------

@@ -52,8 +52,8 @@ async def get(value: Value) -> Answer | None:
 async def check(value: Value, revision: Revision, /) -> Answer:
     """Check that the value has the given revision, without changing anything.
 
-    As a step of `quorate transact`, it makes the other steps conditional on that revision. Needs feature
-    level 15. Exit code 4: the revision differs.
+    As a step of `quorate transact`, it makes the other steps conditional on that revision. Exit code 4: the
+    revision differs.
 
     Parameters
     ----------

@@ -62,7 +62,7 @@ apis:
 # More settings of the nodes, as in docs/reference/settings.generated.md: groups, replicas (copies of each group),
 # leaders, machine, audit (a file below /var/lib/quorate), clients-per-address, clients-per-user, slow-ms, log-level,
 # election-min, allow-token-only, cache-mib, processes (nodes in each pod: raise resources by a CPU and 512Mi for each
-# after the first, and have at least as many groups as nodes), grow-after, reseal. For a new cluster, `groups: auto` is
+# after the first, and have at least as many groups as nodes), grow-after. For a new cluster, `groups: auto` is
 # recommended.
 # groups and replicas only shape a new or restored cluster. Without a restore, replicas is at most 3, or 1 with fewer
 # than three pods.

@@ -9,12 +9,12 @@ map, the broker works without the index.
 If a task is revoked through the index, the next worker discards it and marks it as REVOKED. Other revocations
 reach only the workers that are running. That is the case if the task is already due, if the revocation has a
 ``destination``, or if it selects by stamped headers. It is also the case if the task was sent with
-``task_protocol = 1`` or by an older release of Quorate.
+``task_protocol = 1``.
 
 An ETA is a time on the wall clock, but a queue's delay timer pauses during an outage. So the map also has a
 wake-up entry, called an *alarm*, for each delayed message. An alarm's key contains the queue, the ETA and the
 message's number. Consumers read the alarms that are due. If an alarm's message is still delayed, they make it
-ready. Older releases ignore alarms, because their keys are bytes and their values are empty dicts.
+ready. Alarms have bytes as keys, and empty dicts as values.
 """
 
 from __future__ import annotations
@@ -217,10 +217,9 @@ def parse_revoked_ids(message: Mapping[str, Any], exchange: str) -> list[Any]:
 
 
 def make_revoked_copy(value: Mapping[str, Any]) -> Envelope:
-    """Returns a copy of a task's message that has no ETA and is marked as revoked. Workers of older releases
-    treat the copy as expired."""
+    """Returns a copy of a task's message that has no ETA and is marked as revoked."""
     head = loads(value["head"])
-    head["headers"].update({"eta": None, "expires": "2000-01-01T00:00:00+00:00", _REVOKED_HEADER: True})
+    head["headers"].update({"eta": None, "expires": None, _REVOKED_HEADER: True})
     return Envelope({**value, "head": dumps(head)}, head["headers"], priority=0, due_in=0, delay=0, ttl=None)
 
 
@@ -229,4 +228,4 @@ def record_if_revoked(headers: dict[str, Any]) -> None:
     set of revoked tasks."""
     if _REVOKED_HEADER in headers and (state := sys.modules.get("celery.worker.state")) is not None:
         state.revoked.add(headers["id"])
-        headers["expires"] = None
+        headers["expires"] = None  # A stored copy may also be marked as expired.

@@ -28,8 +28,8 @@ DELIVERIES_BEFORE_MOVE: Final = 3
 """A Celery task that was delivered this many times is moved to the end of its queue."""
 REDELIVERED: Final = "redelivered"
 """The key under which a task's value stores its number of earlier deliveries. The key is added when the task
-is moved to the end of its queue, because the move resets the attempt count. Release 1.1 stores True instead
-of a number, and older releases ignore the key."""
+is moved to the end of its queue, because the move resets the attempt count. A stored value may have True
+instead of a number."""
 
 _late_acks: Final[deque[tuple[str, int, object]]] = deque(maxlen=1000)
 """The most recent late acknowledgements, as (queue, number, task id). An acknowledgement is late if this

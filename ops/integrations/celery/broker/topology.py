@@ -376,8 +376,7 @@ class Topology:
                 self._replace(key, rule, {**rule, "unused": now})
             elif now - unused_since > rule["grace"]:
                 settings = self._read_settings(queue)
-                # A queue with the `if_empty` rule is marked permanent in its settings, so that older releases
-                # do not sweep it. So check this rule before the settings.
+                # A queue with the `if_empty` rule is marked permanent in its settings, so it comes first.
                 if rule.get("if_empty"):
                     if self._is_empty(queue) and self._replace(key, rule, rule):
                         self.delete_queue(queue)

@@ -164,9 +164,6 @@ spec:
                     machine:
                       type: array
                       items: {type: string}
-                    reseal:
-                      type: array
-                      items: {type: string}
                     audit: {type: string, pattern: ^/var/lib/quorate/}
                     clients-per-address: {type: integer, minimum: 1}
                     clients-per-user: {type: integer, minimum: 1}

@@ -77,6 +77,9 @@ annotations: {{- toYaml . | nindent 2 }}
 {{- fail (printf "settings.%s: the chart chooses the address, since the service and the network policy need it too; turn the port on with apis.%s=true" $name $name) }}
 {{- end }}
 {{- end }}
+{{- if hasKey (.Values.settings | default dict) "reseal" }}
+{{- fail "settings.reseal no longer exists, since nodes accept every edit of a state machine: remove it" }}
+{{- end }}
 {{- $name := include "quorate.fullname" . }}
 {{- if gt (len $name) 45 }}
 {{- fail (printf "the name %s has %d characters, and names of pods leave room for 45: choose a shorter release name or fullnameOverride" $name (len $name)) }}

@@ -56,7 +56,7 @@ scheduler skips them all for a host without a zone label. */ -}}
 {{- end }}
 
 {{- /* A rule that keeps the nodes apart could leave no host for a backup. It only prefers the hosts of nodeSelector,
-since its volume may be bound elsewhere: up to 0.9.0, backups ran on any host. */ -}}
+since its volume may already be bound elsewhere. */ -}}
 {{- define "quorate.backupAffinity" -}}
 {{- $affinity := omit (deepCopy (.Values.affinity | default dict)) "podAntiAffinity" }}
 {{- $terms := list }}

@@ -190,7 +190,6 @@ spec:
 - name: ZONE
   valueFrom:
     fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}
-# These are not flags, which an older image would refuse.
 - name: KUBERNETES_NODE_NAME
   valueFrom:
     fieldRef: {fieldPath: spec.nodeName}
