@@ -5,7 +5,6 @@ import subprocess
 import sys
 
 import pytest
-from tests.helpers.sealed import EDITED, ORDERS, PLAIN, REWORDED, SECOND
 
 import quorate.blocking
 from tests.helpers.devprocess import Dev, environment
@@ -13,6 +12,27 @@ from tests.helpers.machine_hosts import some_hosts
 from tests.helpers.nodeprocess import refused
 
 pytestmark = [pytest.mark.cluster, pytest.mark.slow]
+ORDERS = """
+import quorate
+
+FEE = 1
+
+class Orders(quorate.StateMachine, version=1):
+    rows = quorate.StateTable()
+
+    @quorate.command
+    def add(self):
+        self.rows["sum"] = self.rows.get("sum", 0) + FEE
+        return self.rows["sum"]
+"""
+EDITED = ORDERS.replace("FEE = 1", "FEE = 100")
+REWORDED = ORDERS.replace("FEE = 1", "FEE = 2 - 1")
+PLAIN = ORDERS.replace(", version=1", "")
+SECOND = """
+class Orders2(Orders, version=2):
+    def from_1(self):
+        self.rows["sum"] *= 10
+"""
 
 
 @pytest.fixture
@@ -22,7 +42,7 @@ def hosts(tmp_path):
 
 
 @pytest.mark.long("scenarios", but_first=True)
-@pytest.mark.parametrize("flags", [(), ("--reseal", "Orders:1"), ("--processes", "2")], ids=" ".join)
+@pytest.mark.parametrize("flags", [(), ("--processes", "2")], ids=" ".join)
 def test_an_edit_after_a_crash_changes_only_later_calls(hosts, flags):
     node = hosts.start(ORDERS, *flags)
     assert [hosts.add(), hosts.add()] == [1, 2]
@@ -67,12 +87,25 @@ def test_recover_with_an_edited_class_keeps_the_effects_of_logged_calls(hosts):
 
 def test_dev_accepts_every_edit(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    for count, source in enumerate((PLAIN, ORDERS, REWORDED), start=1):
+    for count, source in enumerate((ORDERS, REWORDED), start=1):
         (tmp_path / "orders.py").write_text(source)
         with Dev("--data", "data", "--machine", "orders") as dev:
             dev.wait_until_ready()
             with quorate.blocking.connect(dev.url) as client:
                 assert client.machine("shop", kind="Orders").call("add") == count
+
+
+def test_nodes_refuse_a_class_without_a_version_before_they_create_a_directory(hosts, tmp_path, monkeypatch):
+    assert "--machine orders: Orders lacks version=" in refused(hosts.launch(PLAIN))
+    assert not (tmp_path / "0" / "data").exists()
+    (tmp_path / "plain_orders.py").write_text(PLAIN)
+    monkeypatch.syspath_prepend(tmp_path)
+    with (
+        pytest.raises(quorate.StartError, match=r"Orders lacks version=.*copy a row"),
+        quorate.blocking.embedded(tmp_path / "data", machines=["plain_orders"]),
+    ):
+        pass
+    assert not (tmp_path / "data").exists()
 
 
 def test_an_embedded_node_accepts_an_edit(tmp_path):

@@ -9,11 +9,6 @@ import pytest
 
 import quorate
 from quorate.primitives.types.machine.loading import CLASSES
-from quorate.primitives.wire.operations import Refused
-from quorate.primitives.wire.records import Command
-from quorate.shards.replica.group.admission import PartitionTable, check_new_version
-from tests.helpers.machine_modules import OLD_LEVEL
-from tests.helpers.machine_modules import level as level
 from tests.helpers.machine_modules import module as module
 from tests.helpers.machine_modules import tested as tested
 
@@ -81,16 +76,10 @@ def test_results_and_events_may_have_tuples_enums_and_dataclasses(machine):
         ("raise quorate.CommandRefused('ask later')", "ask later"),
     ],
 )
-@pytest.mark.filterwarnings("ignore:self.rows is forgotten")
 def test_an_error_says_what_to_write_and_its_cause_has_the_line(machine, line, advice):
     with pytest.raises(quorate.QuorateError, match=advice) as failed:
         machine(line).call("run")
     assert line in "".join(traceback.format_exception(failed.value.__cause__))
-
-
-@pytest.mark.parametrize("level", [OLD_LEVEL])
-def test_an_old_loop_over_a_set_is_told_to_sort_it(machine):
-    test_an_error_says_what_to_write_and_its_cause_has_the_line(machine, "for _ in {1, 2}: pass", "sorted")
 
 
 @pytest.mark.parametrize(
@@ -104,22 +93,6 @@ def test_an_old_loop_over_a_set_is_told_to_sort_it(machine):
 def test_loading_warns_of_code_that_does_not_do_what_it_looks_like(module, methods, warning):
     with pytest.warns(UserWarning, match=warning) if warning else nullcontext():
         assert module("doubtful", methods) == ["Doubtful"]
-
-
-@pytest.mark.parametrize("feature", ["self.unix_ms", "len(self.rows)", "self.rows.setdefault(1)"])
-@pytest.mark.parametrize(
-    "caller", ["start(self): self.after(1, self.use)", "session_ended(self, s): self.use()"]
-)
-@pytest.mark.parametrize("level", [OLD_LEVEL])
-def test_a_version_whose_timers_would_fail_waits_for_the_feature_level(module, feature, caller):
-    module("early", f"def {caller}\ndef use(self): return {feature}")
-    call = Command(*[0] * 11, ["Early", 1, "start"], b"")
-    table = PartitionTable(lambda primitive: 0)
-    check_new_version(call, 0, table)
-    table.level = 13
-    check_new_version(call, 1, table)
-    with pytest.raises(Refused, match=r"in Early\.use .* 14"):
-        check_new_version(call, 0, table)
 
 
 @pytest.mark.parametrize("seconds", [0, -2.5])

@@ -1,5 +1,4 @@
-"""From level 16 on, a leader runs each call of a user's state machine once, and replicas apply its
-effects."""
+"""A leader runs each call of a user's state machine once, and replicas apply its effects."""
 
 from __future__ import annotations
 
