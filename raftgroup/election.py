@@ -126,8 +126,7 @@ def resign(s: State) -> None:
     """Steps down, and notifies the voters that may still follow this replica. A quiesced follower has no
     election timer, so without the notice it would never learn that its leader is gone.
 
-    The notice is a pre-vote with ``reject`` set. Older releases treat it as an ordinary pre-vote, which also
-    makes them forget the leader that sent it.
+    The notice is a pre-vote with ``reject`` set.
     """
     if s.leader in (s.id, NOBODY):
         for voter in sorted(s.voters - {s.id}):

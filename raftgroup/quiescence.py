@@ -11,8 +11,6 @@ The members trust that the leader still leads. So their host must watch the lead
 the members hear of it: either it campaigns again, or its successor contacts them. A quiesced leader may have
 been deposed without noticing. It learns of that with the next entry or ReadIndex round, which needs a quorum
 as always.
-
-Replicas of releases without quiescence ignore the offer, and their leader keeps ticking.
 """
 
 from __future__ import annotations

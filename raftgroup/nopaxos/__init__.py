@@ -29,9 +29,7 @@ FETCHED         previous slot                          own       ``entries``, or
 ==============  ===============  ====================  ========  ===========================================
 
 *First* is the slot of the empty entry with which the view begins. A SUBMIT with ``reject`` asks for
-an ORDERED whose entries have no data. The first release with NOPaxos does not set ``reject``, because its
-leaders need the data.
+an ORDERED whose entries have no data.
 
-A VIEW_REPORT with ``reject`` declines the role of sequencer. Older releases ignore that, which is safe: only
-the leader knows which member is the sequencer, and any member may have that role, even the leader.
+A VIEW_REPORT with ``reject`` declines the role of sequencer.
 """

@@ -52,8 +52,7 @@ ELECTION_SYNCS: Final = 3
 leader's first entry."""
 LAG_REPORT_REPLICA: Final = ReplicaId(0xFFFF_FFFF)
 """A reserved replica id for reports of disk lag. A heartbeat to this id carries the sender's lag in ``hint``,
-and sets ``reject`` if the sender has sidelined replicas. Older releases drop the heartbeat, since no replica
-has this id."""
+and sets ``reject`` if the sender has sidelined replicas."""
 
 
 class WriteTimer:

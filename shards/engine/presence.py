@@ -21,11 +21,9 @@ from quorate.shards.replica.interfaces.surroundings import Shortage
 from quorate.shards.replica.messages.wire import SectionKind, encode_heartbeat, encode_section
 
 SIGN_OF_LIFE: Final = encode_section(SectionKind.HEARTBEATS, b"")
-"""The message by which a node shows that it is alive: an empty HEARTBEATS section. Releases without
-quiescence ignore it."""
+"""The message by which a node shows that it is alive: an empty HEARTBEATS section."""
 NO_REPLICA: Final = ReplicaId(0)
-"""A reserved replica id. A heartbeat to this id reports the sender's shortage of disk space in ``hint``.
-Older releases drop such a heartbeat."""
+"""A reserved replica id. A heartbeat to this id reports the sender's shortage of disk space in ``hint``."""
 
 
 def _encode_shortage_report(shortage: int) -> bytes:

@@ -120,7 +120,7 @@ class PartitionWatcher:
         is_cut = bool(self._engine.leaderships.better_connected)
 
         async def ask(peer: NodeId) -> None:
-            with suppress(QuorateError):  # The peer has just left, or runs an older release.
+            with suppress(QuorateError):  # The peer has just left.
                 views[peer] = await client.admin("view", peer, self._engine.node, is_cut)
 
         self._peer_offset = (self._peer_offset + ASKED_MAX) % len(peers)

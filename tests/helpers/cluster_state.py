@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
+from quorate.primitives.levels import LEVEL_MIN
 from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
 from quorate.primitives.wire.records import Answer, decode_answer, encode_entry
 from quorate.router.shardmap import NodeInfo
@@ -23,7 +24,7 @@ NEW = ("n4", "127.0.0.1:7404", "127.0.0.1:7504", b"4" * 16, NodeState.ACTIVE)
 class Cluster:
     """Group 0 of a cluster with three nodes and four groups."""
 
-    def __init__(self, level: int = 2) -> None:
+    def __init__(self, level: int = LEVEL_MIN) -> None:
         self.rows = MemoryRows()
         self.known: ClusterState | None = None
         machines = machines_of(SYSTEM_GROUP)

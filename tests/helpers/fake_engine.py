@@ -4,13 +4,13 @@ from collections.abc import Callable
 
 from quorate.primitives.wire.ids import NodeId
 from quorate.router.shardmap import ShardMap
-from quorate.shards.replica.system.levels import Levels
+from quorate.shards.replica.system.levels import OWN_LEVELS, Levels
 from quorate.shards.replica.system.placement import InitialCluster
 from quorate.shards.replica.system.state import ClusterState
 from quorate.shards.runtime.peers.handshake import PEER_VERSION, Hello, Purpose
 from tests.helpers.frame_stream import Witness
 
-HELLO = Hello(PEER_VERSION, Purpose.CARRY, "n1", "n2", bytes(16), bytes(16), bytes(16), Levels(1, 7), 3)
+HELLO = Hello(PEER_VERSION, Purpose.CARRY, "n1", "n2", bytes(16), bytes(16), bytes(16), OWN_LEVELS, 3)
 
 
 class FakeEngine(Witness):

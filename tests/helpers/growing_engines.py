@@ -14,7 +14,6 @@ from quorate.shards.replica.interfaces.requests import NodePart, Origin
 from quorate.shards.replica.system.records import (
     admit_record,
     create_group_record,
-    level_record,
     placement_record,
     setting_record,
 )
@@ -26,7 +25,7 @@ VOTER, LEARNER, LEAVING = ReplicaRole.VOTER, ReplicaRole.LEARNER, ReplicaRole.LE
 
 
 class Growing(Engines):
-    """A cluster of level 2. Node 1 and the next ones have founded it, others may join."""
+    """A cluster that can grow. Node 1 and the next ones have founded it, others may join."""
 
     def __init__(
         self, founders: int = 3, groups: int = 1, replicas: int = 3, *, balanced: bool = False
@@ -34,7 +33,6 @@ class Growing(Engines):
         """``balanced``: the balancer runs, too."""
         self._joined: dict[NodeId, tuple[ReplicaId, dict[ReplicaId, NodeId]]] = {}
         super().__init__(range(1, founders + 1), groups, replicas)
-        self.log(level_record(2))
         if not balanced:
             self.log(setting_record(Setting.PAUSED, True))
 

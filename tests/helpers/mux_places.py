@@ -12,7 +12,6 @@ import trio.testing
 from quorate.router.tls.certificates import Credentials
 from quorate.shards.replica.interfaces.effects import Priority
 from quorate.shards.replica.messages.wire import SectionKind, encode_section, split_sections
-from quorate.shards.replica.system.levels import OWN_LEVELS
 from quorate.shards.runtime.peers.bootstrap import BootstrapStatement, encode_statement
 from quorate.shards.runtime.peers.handshake import PEER_VERSION, Feature, Hello, PeerRefused, Refusal
 from quorate.shards.runtime.peers.membership import Admission, JoinRequest
@@ -52,7 +51,7 @@ class Owner(Witness):
 
     def build_hello(self, purpose: int, expected: str) -> Hello:
         hello = Hello(PEER_VERSION, purpose, self.name, expected, self.store_id, self.boot_id, b"")
-        return hello._replace(levels=OWN_LEVELS, features=Feature.PACING)
+        return hello._replace(features=Feature.PACING)
 
     @property
     def store_id(self) -> bytes:

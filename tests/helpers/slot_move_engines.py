@@ -33,7 +33,7 @@ from quorate.primitives.wire.records import (
     encode_register,
 )
 from quorate.shards.replica.interfaces.requests import Origin
-from quorate.shards.replica.system.records import begin_move_record, level_record
+from quorate.shards.replica.system.records import begin_move_record
 from quorate.shards.replica.system.state import ClusterState
 from tests.helpers.stepped_engines import Engines
 
@@ -51,7 +51,6 @@ class Stage(Engines):
         self._asked: dict[int, Callable[[Answer], None]] = {}
         super().__init__(groups=2)
         self.run(100)
-        assert self.ask(SYSTEM_GROUP, level_record(2)).code == Code.OK
 
     def run(self, ms: int) -> None:
         """Advances time. A message takes a millisecond, and nodes sleep as long as they want."""

@@ -41,9 +41,9 @@ OUTCOME_UNKNOWN: Final = (
 PIECE_BYTES: Final = ENVELOPE_BYTES_MAX - 32
 """The size limit of an answer that is sent to another node in one reply. A larger answer is split into
 pieces, and each piece is sent with the negated request number. After the pieces comes the error reply
-``IN_PIECES``, which has the answer's total size. A node of an older release ignores the pieces, and passes
-that error on to its client."""
+``IN_PIECES``, which has the answer's total size."""
 IN_PIECES: Final = "the answer is too large for a node of an older release; ask the group's leader"
+"""Never change this text: nodes of release 1.3 send and match it."""
 _OWN_CONNECTION: Final = -1
 """The placeholder connection number of requests that this node makes on its own behalf."""
 

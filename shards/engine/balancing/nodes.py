@@ -145,7 +145,7 @@ def find_surplus_on_hosts(
     placement: Sequence[PlacedReplica], usages: dict[NodeId, NodeUsage]
 ) -> list[PlacedReplica]:
     """Returns the voters that must be removed from ``placement`` so that no host has more than one voter.
-    Only voters on active nodes count. An older release may have put several voters on one host."""
+    Only voters on active nodes count. A stored placement may have several voters on one host."""
     voters_with_neighbours = [
         replica
         for replica in placement

@@ -1,5 +1,4 @@
-"""The messages with which nodes reserve disk space for snapshots and slot moves. They are sent only to peers
-that support the feature level ``LEVEL_OF_CLAIMS``."""
+"""The messages with which nodes reserve disk space for snapshots and slot moves."""
 
 from __future__ import annotations
 

@@ -1,7 +1,6 @@
 """Finds stuck reservations of cross-group transactions, and the groups that these reservations wait for.
 
-The node itself formats the finding, as one of its warnings, so the ``status`` of older releases prints it
-too.
+The node itself formats the finding, as one of its warnings.
 """
 
 from __future__ import annotations

@@ -8,6 +8,6 @@
 - ``transaction_resolver.py``: resolves cross-group transactions that their clients left unfinished
 - ``state_hashes.py``, ``hash_scheduler.py``, ``replica_comparisons.py``: compare replicas
 - ``machine_reports.py``: logs the errors of users' state machines
-- ``level_checks.py``: confirms the cluster's feature level before a replica refuses a command that needs a
-  higher level
+- ``state_hashes.py``, ``hash_scheduler.py``, ``replica_comparisons.py``, ``machine_digests.py``: compare
+  replicas
 """

@@ -44,7 +44,7 @@ UNKNOWN: Final = b""
 """The answer to a request for a backup piece if the node does not know the transfer or the piece."""
 PROBE: Final = 1 << 62
 """A special piece number. Requesting it asks whether the group must be backed up in a consistent cut across
-groups. An older release answers ``UNKNOWN``."""
+groups."""
 NEEDS_CUT: Final = (
     "this cluster runs transactions across groups, and this command could save half of one: "
     "save the backup with the `quorate` command of the nodes' release"

@@ -145,7 +145,7 @@ class KeySpace:
     ) -> RangeResult:
         """Reads a range at one revision, in as many queries as it takes.
 
-        From feature level 9 on, a compaction refuses new reads of earlier revisions at once. But the cluster
+        A compaction refuses new reads of earlier revisions at once. But the cluster
         keeps these revisions for five more seconds, and a read that has begun pins its revision until it
         ends. If a read asked for the current revision, and a compaction still removes that revision, the read
         starts again.

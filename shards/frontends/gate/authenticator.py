@@ -3,7 +3,7 @@
 A token's salt carries a fingerprint of its secret (``router/tokens.py``), so a check takes microseconds, and
 a wrong secret costs no more than a right one.
 
-Tokens of older releases have a random salt. Only argon2 can check those tokens, which takes about 20 ms in a
+Some stored tokens have a random salt. Only argon2 can check those tokens, which takes about 20 ms in a
 thread. Once a client has presented the correct secret, the node caches its fingerprint. Until then checks
 queue, and the queues take
 turns: a flood from one address delays only callers with the same address and the same token id.

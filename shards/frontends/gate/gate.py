@@ -119,7 +119,7 @@ class Gate:
 
     async def decide(self, peer_identity: Caller, token: str, *, needs_news: bool = True) -> Caller | Denial:
         """Authenticates a caller, and returns the caller or a denial. Unlike :meth:`look`, it can wait to
-        catch up with group 0, and for the slow check of a token from an older release."""
+        catch up with group 0, and for the slow check of a token with a random salt."""
         if self._must_catch_up(peer_identity, token, needs_news):
             if await self.catch_up():
                 if len(self._unknown_token_ids) >= UNKNOWN_TOKENS_MAX:

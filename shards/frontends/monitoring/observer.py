@@ -205,7 +205,7 @@ async def fetch_session_clients(
             clients = await client.admin("clients", node, *raw_ids)
             by_session.update((ids.shorten(session), one) for session, one in clients.items())
         except QuorateError:
-            # The node is down, or runs an older release. The clients' names are optional, so ignore it.
+            # The node is down. The clients' names are optional, so ignore it.
             return
 
     if raw_ids:

@@ -1,7 +1,7 @@
 """Computes hashes of a replica's state, in small slices between rounds of normal work.
 
 A *marker* is a log record that asks all replicas to hash their state. Its nonce says who gets the hashes, and
-what to hash: all rows, or a *window* of them. Releases before level 5 always hash all rows.
+what to hash: all rows, or a *window* of them.
 """
 
 from __future__ import annotations

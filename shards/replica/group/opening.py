@@ -13,7 +13,7 @@ change. That replica may have missed the deletion. But a deletion is logged in t
 open or not. So the OPEN record then has revision 0, and is refused if the slot has ever seen a deletion.
 
 If that OPEN record is refused, or if no replica answers, the leader refuses the waiting requests with
-``WRONG_SLOT`` and a text that names the group. When they get ``WRONG_SLOT``, clients of every release retry
+``WRONG_SLOT`` and a text that names the group. When they get ``WRONG_SLOT``, clients retry
 only the calls for that slot. After ``UNAVAILABLE`` they would pause all calls to this group, which is
 healthy.
 """

@@ -127,7 +127,7 @@ class Outbox:
         """Sends an encoded answer to ``origin``: a client's connection on this or another node, or a
         component of this node. The answer is discarded if the origin's node is 0."""
         node, connection, request = origin
-        # Queries have errors of any size, and so have the stored answers below feature level 16.
+        # Queries have errors of any size, and so have some stored answers.
         if len(answer) > NODE_FRAME_BYTES_MAX - ANSWER_OVERHEAD_BYTES:
             answer = shorten_errors(answer)
         if node != self._node:

@@ -48,8 +48,7 @@ class PeerFrameKind:
     """The reply to JOIN."""
     PIECE: Final = 9
     """A part of a section: ``lane u64 | is last u8 | bytes``. A lane is a stream of sections that keep their
-    order, and pieces of different lanes may alternate. PIECE and MARK frames are sent only to peers that
-    announced the feature ``PACING`` in their handshake."""
+    order, and pieces of different lanes may alternate."""
     MARK: Final = 10
     """Asks the receiver to acknowledge all earlier frames with a RECEIPT, for flow control; see
     ``window.py``. It has no payload."""
@@ -88,26 +87,19 @@ class SectionKind:
     ADMIN_REPLY: Final = 19
     """The reply to an ADMIN: [number, code, text, encoded value]. A large value comes in pieces."""
     REPORT_ASK: Final = 20
-    """A request for a REPORT, sent by the leader of group 0. REPORT_ASK and REPORT are sent only from feature
-    level 2 on."""
+    """A request for a REPORT, sent by the leader of group 0."""
     REPORT: Final = 21
     """Lists the groups that the sending node leads; see :mod:`quorate.shards.engine.balancing.reports`."""
     TRACES: Final = 22
-    """The trace contexts of the forwarded request that follows. It is sent only to nodes that support feature
-    level 4."""
+    """The trace contexts of the forwarded request that follows."""
     WITHDRAWN: Final = 23
     """Tells the receiver to drop the forwarded requests of one client connection, unless it has already
-    logged them. The reason is that the connection has closed or that its permissions have changed. It is sent
-    only to nodes that support feature level 5."""
+    logged them. The reason is that the connection has closed or that its permissions have changed."""
     OBSTACLE: Final = 24
     """Gives a reason why the number of groups should not double now. It follows a REPORT in a cluster with
     ``groups = "auto"``."""
     DELAYS: Final = 25
-    """Reports how long a node waits for its disk and CPU; see ``shards/engine/balancing/delays.py``. It is
-    sent only from feature level 13 on."""
-    ROOM: Final = 26
-    """An obsolete report of free disk space, which release 1.0 sends after a REPORT. The receiver ignores it,
-    because it contains no sizes."""
+    """Reports how long a node waits for its disk and CPU; see ``shards/engine/balancing/delays.py``."""
     SPACE_REQUEST: Final = 27
     """Asks the receiver to reserve disk space for a copy of a group's data. ``shards/engine/copying/wire.py``
     encodes the sections SPACE_REQUEST, GRANT and SPARE."""

@@ -5,7 +5,7 @@
 - ``machine.py``: the replicated state machine that applies them
 - ``known_cluster.py``: the state as a node knows it
 - ``placement.py``: which replicas that state assigns to this node, and where the other replicas are
-- ``seals.py``: which source code is deployed for each user-defined state machine
+- ``machine_versions.py``: which versions of users' state machines the nodes have
 - ``levels.py``: the feature levels that nodes support
 - ``access.py``, ``quotas.py``, ``node_labels.py``: access control, quotas and the labels of nodes
 """

@@ -1,7 +1,7 @@
 """Quotas of namespaces, as settings in group 0.
 
-Nodes of an older release, even at the same feature level, know only the quota of keys, which uses the
-settings ``quota-`` and ``over-quota-``. They ignore the other settings.
+The quota of keys uses the settings ``quota-`` and ``over-quota-``. The other quotas have settings of their
+own.
 """
 
 from __future__ import annotations
@@ -199,8 +199,7 @@ def read_reached_quotas(settings: Mapping[str, Any]) -> dict[str, dict[str, int]
     by_namespace: dict[str, dict[str, int]] = {}
     for name, value in settings.items():
         if name.startswith(_REACHED_PREFIX):
-            # A group 0 leader of an older release updates only the ``over-quota-`` setting, so that setting
-            # decides whether the key quota is reached.
+            # In stored settings the two may disagree. Then ``over-quota-`` decides about the key quota.
             namespace = name.removeprefix(_REACHED_PREFIX)
             is_over = _OVER_QUOTA_PREFIX + namespace in settings
             reached_usage = {

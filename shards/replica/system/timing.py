@@ -1,7 +1,7 @@
 """The cluster's election timeout and heartbeat interval, as a setting in group 0.
 
 These values affect no safety guarantee, only how soon a lost leader is replaced. So nodes may use different
-values during a change, and nodes of older releases keep the defaults.
+values during a change.
 """
 
 from __future__ import annotations

@@ -30,7 +30,9 @@ from quorate.shards.runtime.peers.handshake import (
     RefusalCode,
     decode_hello,
     decode_refused,
+    describe_old_release,
     encode_hello,
+    is_too_old,
 )
 from quorate.shards.runtime.peers.link import FrameReader
 from quorate.shards.runtime.peers.membership import (
@@ -38,18 +40,12 @@ from quorate.shards.runtime.peers.membership import (
     JoinRequest,
     decode_admission,
     encode_join_request,
-    find_old_member_refusal,
 )
 from quorate.shards.runtime.process.config import Address, NodeRemoved, StartError, format_host_port
 
 CONNECT_TIMEOUT_S: Final = 2.0
 PAUSE_S_MAX: Final = 1.0
 RETRY_S: Final = 0.1
-_OLD_RELEASE_REFUSAL: Final = "unknown purpose"
-"""This text appears in the refusal from a release that is too old to admit nodes."""
-JoinRequestBuilder = Callable[[Hello], JoinRequest]
-"""A function that builds the join request for a member, given that member's WELCOME. It may raise
-:class:`StartError`."""
 WelcomeCallback = Callable[[Hello, Address], object]
 
 
@@ -57,7 +53,7 @@ async def ask_to_join(
     network: Network,
     members: Sequence[Address],
     hello: Hello,
-    build_request: JoinRequestBuilder,
+    request: JoinRequest,
     random: Random,
     *,
     insist: bool,
@@ -73,15 +69,14 @@ async def ask_to_join(
     logged_reasons: set[str] = set()
     while True:
         for address in members:
-            reply = await _ask_member(
-                network, address, hello, build_request, credentials=credentials, met=met
-            )
+            reply = await _ask_member(network, address, hello, request, credentials=credentials, met=met)
             if isinstance(reply, Admission):
                 return reply
             text = f"{format_host_port(address)}: {reply.text}"
             if reply.code == RefusalCode.REMOVED:
                 raise NodeRemoved(reply.text)
-            if reply.code != RefusalCode.DISCONNECT:
+            is_ignored = reply.code == RefusalCode.PEER_TOO_OLD and bool(hello.node)
+            if reply.code != RefusalCode.DISCONNECT and not is_ignored:
                 raise StartError(f"this node cannot join: {reply.text}")
             if insist and text not in logged_reasons:
                 logged_reasons.add(text)
@@ -95,7 +90,7 @@ async def _ask_member(
     network: Network,
     address: Address,
     hello: Hello,
-    build_request: JoinRequestBuilder,
+    request: JoinRequest,
     *,
     credentials: Credentials | None,
     met: WelcomeCallback,
@@ -116,9 +111,7 @@ async def _ask_member(
         with trio.move_on_after(HANDSHAKE_TIMEOUT_S):
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(link.run)
-                reply = await _exchange_join_frames(
-                    link, hello, build_request, lambda theirs: met(theirs, address)
-                )
+                reply = await _exchange_join_frames(link, hello, request, lambda theirs: met(theirs, address))
                 nursery.cancel_scope.cancel()
     finally:
         link.close()
@@ -126,33 +119,28 @@ async def _ask_member(
 
 
 async def _exchange_join_frames(
-    link: SocketLink, hello: Hello, build_request: JoinRequestBuilder, on_welcome: Callable[[Hello], object]
+    link: SocketLink, hello: Hello, request: JoinRequest, on_welcome: Callable[[Hello], object]
 ) -> Admission | Refusal:
     frames = FrameReader(link)
+    theirs = None
     try:
         link.send(encode_hello(PeerFrameKind.HELLO, hello))
         kind, payload = await frames.next()
         if kind == PeerFrameKind.WELCOME:
             theirs = decode_hello(payload)
+            if is_too_old(theirs):
+                return Refusal(RefusalCode.PEER_TOO_OLD, describe_old_release(theirs.name))
             on_welcome(theirs)
-            if (objection := find_old_member_refusal(hello, theirs)) is not None:
-                return objection
             frames.set_size_limit(FOUNDING_BYTES_MAX)
-            link.send(encode_peer_frame(PeerFrameKind.JOIN, encode_join_request(build_request(theirs))))
+            link.send(encode_peer_frame(PeerFrameKind.JOIN, encode_join_request(request)))
             kind, payload = await frames.next()
             if kind == PeerFrameKind.ADMITTED:
                 return decode_admission(payload)
         if kind != PeerFrameKind.REFUSED:
             raise ProtocolError(f"a frame of kind {kind} as the reply to a node that wants to join")
-        refusal = decode_refused(payload)
-    except StartError as error:
-        return Refusal(RefusalCode.STOP, str(error))
+        return decode_refused(payload, theirs)
     except LinkLost as error:
         return Refusal(RefusalCode.DISCONNECT, str(error))
     except ProtocolError as error:
         text = f"this is no port for nodes: give the address of --peer, not that of --listen ({error})"
         return Refusal(RefusalCode.DISCONNECT, text)
-    if _OLD_RELEASE_REFUSAL in refusal.text:
-        text = "the cluster runs a release that cannot admit nodes: upgrade it first"
-        return Refusal(RefusalCode.STOP, text)
-    return refusal

@@ -75,22 +75,14 @@ class PeerLink:
         "silent_ticks",
     )
 
-    def __init__(
-        self,
-        name: str,
-        link: SocketLink,
-        on_congestion: Callable[[str, bool], object],
-        *,
-        is_paced: bool = False,
-    ) -> None:
+    def __init__(self, name: str, link: SocketLink, on_congestion: Callable[[str, bool], object]) -> None:
         """``on_congestion`` is called with the peer's name and a flag. The flag is True when too many answers
-        are queued for the peer, and False when the queue has drained. ``is_paced`` says whether the peer
-        supports flow control (the feature ``PACING``)."""
+        are queued for the peer, and False when the queue has drained."""
         self._on_congestion: Final = on_congestion
         self._is_congested = False
         self.name: Final = name
         self.link: Final = link
-        self.queue: Final = PeerQueue(link, Window(trio.current_time) if is_paced else None)
+        self.queue: Final = PeerQueue(link, Window(trio.current_time))
         self.pieces: Final = SectionAssembler()
         self.backlog = trio.Event()
         """An event that is set when the send queue is waiting for the socket to accept more data."""
@@ -111,8 +103,7 @@ class PeerLink:
 
     def on_mark(self) -> None:
         """Answers the peer's MARK frame with a RECEIPT, which acknowledges all earlier frames."""
-        window = self.queue.window
-        round_trip_us = 0 if window is None else window.round_trip_us
+        round_trip_us = self.queue.window.round_trip_us
         self.link.send(
             encode_peer_frame(PeerFrameKind.RECEIPT, round_trip_us.to_bytes(_RECEIPT_BYTES, "big"))
         )
@@ -160,20 +151,18 @@ class PeerLink:
     def set_timeout_scale(self, timeout_scale: float) -> None:
         """Adapts flow control to the cluster's election timeout. ``timeout_scale`` is the ratio of that
         timeout to the default."""
-        if self.queue.window is not None:
-            self.queue.window.timeout_scale = timeout_scale
+        self.queue.window.timeout_scale = timeout_scale
 
     def on_tick(self, silent_ticks_max: int) -> None:
         """Runs at every keepalive tick. Sends PING if nothing was sent since the previous tick, and closes
         the connection if nothing has arrived for ``silent_ticks_max`` ticks."""
         counts = self.link.statistics()
-        window, carried_bytes = self.queue.window, counts.sent_bytes + counts.received_bytes
-        if window is not None:
-            window.shrink_to_recent_rate()
-            self._ticks_until_measure -= 1
-            if self._ticks_until_measure <= 0 and carried_bytes - self._carried_bytes < _QUIET_BYTES:
-                self._ticks_until_measure = _RTT_INTERVAL_TICKS
-                self.queue.measure_round_trip()
+        carried_bytes = counts.sent_bytes + counts.received_bytes
+        self.queue.window.shrink_to_recent_rate()
+        self._ticks_until_measure -= 1
+        if self._ticks_until_measure <= 0 and carried_bytes - self._carried_bytes < _QUIET_BYTES:
+            self._ticks_until_measure = _RTT_INTERVAL_TICKS
+            self.queue.measure_round_trip()
         self._carried_bytes = carried_bytes
         if counts.received_bytes != self.received_bytes:
             self.received_bytes = counts.received_bytes

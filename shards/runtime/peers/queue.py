@@ -6,7 +6,7 @@ behind, sections wait here rather than in the socket. Heartbeats, votes and keep
 other sections wait in *lanes*, which take turns. Only the sections of one lane keep their order, see
 :func:`lane_of`.
 
-If the peer's release supports it, large sections are sent in pieces, and a :class:`Window` keeps the link's
+Large sections are sent in pieces, and a :class:`Window` keeps the link's
 own buffers short. The queue is dropped with its connection, so a peer never gets messages that were meant for
 it before it restarted.
 
@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from operator import itemgetter
 from typing import Final, Protocol
 
-from quorate.primitives.errors import InvariantViolation, ProtocolError
+from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.wire.limits import PEER_FRAME_BYTES_MAX
 from quorate.router.wire.frames import HEADER
 from quorate.shards.replica.interfaces.effects import Priority
@@ -36,8 +36,7 @@ from quorate.shards.replica.messages.wire import (
 from quorate.shards.runtime.peers.window import Window
 
 FRAME_BYTES_TARGET: Final = 128 << 10
-"""The target size of one write to the socket. A peer with an older release cannot receive a section in
-pieces, so a section above this size is sent to such a peer in one frame."""
+"""The target size of one write to the socket."""
 TURN_BYTES_MIN: Final = 4 << 10
 """The minimum number of bytes that a lane (an ordered stream of sections) may send in its round-robin turn.
 Smaller sections are never split."""
@@ -107,12 +106,11 @@ class PeerQueue:
     def __init__(
         self,
         sink: Sink,
-        window: Window | None = None,
+        window: Window,
         *,
         drop_bytes: int = DROP_BYTES,
         queued_bytes_max: int = QUEUED_BYTES_MAX,
     ) -> None:
-        """``window`` is the flow control window; None if the peer does not support PIECE and MARK frames."""
         self._sink = sink
         self.window: Final = window
         self._drop_bytes = drop_bytes
@@ -148,7 +146,7 @@ class PeerQueue:
         window = self.window
         if not self._queued_bytes and not self._sink.queued_bytes:
             size = sum([len(data) for _, data in sections])
-            if size <= FRAME_BYTES_TARGET and (window is None or size <= window.room):
+            if size <= FRAME_BYTES_TARGET and size <= window.room:
                 header = HEADER.pack(size, PeerFrameKind.SECTIONS, 0, 0)
                 self._send(size, [header, *[data for _, data in sorted_sections]])
                 return
@@ -194,22 +192,18 @@ class PeerQueue:
     def on_receipt(self, round_trip_us: int) -> None:
         """Handles a RECEIPT frame, which frees space in the flow control window. Raises
         :class:`ProtocolError` if no MARK was sent for it."""
-        if self.window is None:
-            raise ProtocolError("a RECEIPT without a MARK")
         self.window.on_receipt(round_trip_us)
 
     def measure_round_trip(self) -> None:
-        """Sends a MARK frame to measure the round-trip time of an idle connection, if the peer supports such
-        frames."""
-        if self.window is not None and self.window.start_measurement():
+        """Sends a MARK frame to measure the round-trip time of an idle connection."""
+        if self.window.start_measurement():
             self._sink.send(_MARK)
 
     def pump(self) -> None:
         """Sends frames, urgent sections first, as long as the connection and the flow control window have
         room."""
         window = self.window
-        if window is not None:
-            window.shrink_to_recent_rate()
+        window.shrink_to_recent_rate()
         while self._queued_bytes and not self._sink.queued_bytes:
             whole_sections: list[bytes] = []
             pieces: list[bytes] = []
@@ -218,11 +212,11 @@ class PeerQueue:
                 whole_sections.append(self._urgent.popleft())
                 size += len(whole_sections[-1])
             self._queued_bytes -= size
-            room = FRAME_BYTES_TARGET if window is None else min(FRAME_BYTES_TARGET, window.step)
+            room = min(FRAME_BYTES_TARGET, window.step)
             if not self._urgent and size < room:
                 size += self._fill_from_lanes(room - size, whole_sections, pieces)
             if not size:
-                if window is not None and window.unmarked_bytes:  # Only a RECEIPT opens the window again.
+                if window.unmarked_bytes:  # Only a RECEIPT opens the window again.
                     window.record_mark()
                     self._sink.send(_MARK)
                 return
@@ -246,13 +240,8 @@ class PeerQueue:
             while lane.sections and not lane.offset and taken_bytes + len(lane.sections[0]) <= share:
                 whole_sections.append(self._pop_section(lane))
                 taken_bytes += len(whole_sections[-1])
-            if not taken_bytes and self.window is not None:
+            if not taken_bytes:
                 taken_bytes = self._add_next_piece(lane, share, pieces)
-            elif not taken_bytes:
-                if whole_sections and size + len(lane.sections[0]) > room:
-                    break  # The section does not fit, so it goes first in the next frame.
-                whole_sections.append(self._pop_section(lane))
-                taken_bytes = len(whole_sections[-1])
             lanes.popleft()
             if lane.sections:
                 lanes.append(lane)
@@ -287,7 +276,7 @@ class PeerQueue:
 
     def _send(self, size: int, parts: list[bytes]) -> bool:
         window = self.window
-        if window is not None and window.sent(size):
+        if window.sent(size):
             window.record_mark()
             parts.append(_MARK)
         return self._sink.send(b"".join(parts))

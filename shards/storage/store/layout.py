@@ -21,7 +21,7 @@ letter  value in ``meta``
 ``B``   index and term of the last entry that was cut from the log; there is no row before the first cut
 ``E``   the last epoch that was used for a received snapshot, installed or not
 ``D``   a tombstone: the highest id of the group's replicas that were destroyed here. It is the only row of
-        a group without a replica, and exists only from feature level 2 on
+        a group without a replica
 ======  ====================================================================================================
 
 A batch begins with its ``W`` row, so every batch in the write-ahead log shows its round. Numbers are

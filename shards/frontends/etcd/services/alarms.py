@@ -20,7 +20,6 @@ GET: Final = 0
 ACTIVATE: Final = 1
 DEACTIVATE: Final = 2
 _UNSIGNED: Final = 1 << 64
-_UPGRADE: Final = "etcdserver: alarms need level 9: upgrade all nodes, then run `quorate cluster upgrade`"
 
 
 class Alarm(NamedTuple):
@@ -60,11 +59,8 @@ class Alarms:
 
     async def serve_get(self, space: KeySpace, request: Message) -> Fields:
         """Serves an ``Alarm`` request with the action GET: lists the active alarms."""
-        if self._view.supports_alarms:
-            answer = await space.query(QueryOp.ALARMS, [])
-            revision, alarms = (FIRST_REVISION, []) if answer is None else _decode_result(answer.result)
-        else:
-            revision, alarms = (await space.state()).revision, []
+        answer = await space.query(QueryOp.ALARMS, [])
+        revision, alarms = (FIRST_REVISION, []) if answer is None else _decode_result(answer.result)
         matching = [alarm for alarm in self._add_disk_alarm(alarms) if request.alarm in (0, alarm.kind)]
         return _make_response(space, revision, matching)
 
@@ -74,10 +70,8 @@ class Alarms:
             text = f"alarm {request.alarm} with action {request.action}: raise or disarm NOSPACE or CORRUPT"
             raise Failure(Status.INVALID_ARGUMENT, f"etcdserver: unknown {text}")
         is_raised = request.action == ACTIVATE
-        if not request.alarm or not (is_raised or self._view.supports_alarms):
+        if not request.alarm:
             return _make_response(space, (await space.state()).revision, [])
-        if not self._view.supports_alarms:
-            raise Failure(Status.FAILED_PRECONDITION, _UPGRADE)
         member = request.memberID - _UNSIGNED if request.memberID >> 63 else request.memberID
         answer = await space.command(Op.ALARM, [member, request.alarm, is_raised])
         return _make_response(space, *_decode_result(answer.result))

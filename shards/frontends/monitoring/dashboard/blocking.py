@@ -30,7 +30,7 @@ class LastingClaimFilter:
                 continue
             claims = []
             for claim in partition["claims"]:
-                number = claim.get("number")  # An older release does not report it.
+                number = claim["number"]
                 key = (
                     partition["slot"],
                     *partition["id"],

@@ -74,7 +74,7 @@ class EventFeed:
         id. ``is_own`` says that ``node`` is the node that serves the dashboard."""
         self._names.update(names)
         for event in events:
-            if event["kind"] == "removed" and "peer" in event:  # Older releases give only the name.
+            if event["kind"] == "removed":
                 self._names[event["peer"]] = event["node"]
         for event in events:
             kind, at_s = event["kind"], now_s - event["ms_ago"] / 1000

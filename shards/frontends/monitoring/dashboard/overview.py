@@ -123,8 +123,6 @@ class Overview:
         node_rows = []
         for row in frame["nodes"]:
             node = row["node"]
-            if node in older and node in connected:
-                row["up"] = True  # An older release may not know the request `observe`.
             peers = [(name, links[other, node]) for other, name in names.items() if (other, node) in links]
             node_answer, member = answers.get(node), self._members.get(node)
             node_rows.append(

@@ -21,7 +21,7 @@ def labels_sent(labels, machines=(Tally.__module__,)):
     )
     classes = MachineLoader(machines)
     classes.load()
-    return build_join_request(config, classes.seals).labels
+    return build_join_request(config).labels
 
 
 def test_state_machines_stay_usable_from_the_admission_of_a_node_that_has_them():

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.primitives.errors import Code
 from quorate.shards.replica.system.access import (
     ADMIN_GRANT,
     ANY_TYPE,
@@ -18,7 +17,6 @@ from quorate.shards.replica.system.access import (
 )
 from quorate.shards.replica.system.records import (
     access_switch_record,
-    level_record,
     revoke_record,
     role_record,
     setting_record,
@@ -32,15 +30,8 @@ ORDERS = Grant(Right.WRITE, "shop", MAP, "orders-", True)
 TOKEN = Token("abcdefgh2345", "alice", "$argon2id$…", 1_700_000_000, "laptop")
 
 
-def test_a_cluster_of_a_former_level_takes_no_users() -> None:
-    cluster = Cluster(level=3)
-    assert "run `quorate cluster upgrade`" in cluster.refusal(user_record("alice", []))
-    cluster.apply(level_record(4))
-    assert cluster.apply(user_record("alice", [])).code == Code.OK
-
-
 def test_group_0_keeps_users_roles_and_tokens() -> None:
-    cluster = Cluster(level=4)
+    cluster = Cluster()
     assert cluster.state.access == NO_ACCESS
     cluster.apply(role_record("shop", [ORDERS]))
     cluster.apply(user_record("alice", ["shop"]))
@@ -55,7 +46,7 @@ def test_group_0_keeps_users_roles_and_tokens() -> None:
 
 
 def test_a_users_tokens_go_with_the_user_and_none_comes_without_one() -> None:
-    cluster = Cluster(level=4)
+    cluster = Cluster()
     for name in ("alice", "alice2"):
         cluster.apply(user_record(name, []))
         cluster.apply(token_record(TOKEN._replace(id=name, user=name)))
@@ -65,7 +56,7 @@ def test_a_users_tokens_go_with_the_user_and_none_comes_without_one() -> None:
 
 
 def test_other_records_leave_the_object_with_the_rights_as_it_is() -> None:
-    cluster = Cluster(level=4)
+    cluster = Cluster()
     cluster.apply(user_record("alice", []))
     machine = cluster.machine
     before = cluster.state.access

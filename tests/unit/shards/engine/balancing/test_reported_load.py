@@ -4,21 +4,17 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorate.primitives.levels import LEVEL_OF_READ_LOAD
 from quorate.shards.engine.balancing.reports import Reporter, decode_report
 from tests.helpers.planned_clusters import founded
 
 
 @pytest.mark.interpreted
-@pytest.mark.parametrize(
-    ("level", "reads", "load"),
-    [(LEVEL_OF_READ_LOAD, 600, 510), (LEVEL_OF_READ_LOAD, 0, 10), (LEVEL_OF_READ_LOAD - 1, 600, 10)],
-)
-def test_reads_count_once_all_nodes_report_them(level, reads, load):
+@pytest.mark.parametrize(("reads", "load"), [(600, 510), (0, 10)])
+def test_reads_count_toward_the_load(reads, load):
     driver = SimpleNamespace(
         leads=True, applying=SimpleNamespace(revision=0), reads=SimpleNamespace(answered_as_leader=100)
     )
-    reporter = Reporter(SimpleNamespace(state=founded(3, 1)._replace(level=level)), {1: driver})
+    reporter = Reporter(SimpleNamespace(state=founded(3, 1)), {1: driver})
     list(reporter.build_reports(1000, ()))
     driver.applying.revision, driver.reads.answered_as_leader = 10, reads
     [report] = reporter.build_reports(2000, ())

@@ -8,7 +8,7 @@ from itertools import combinations
 import pytest
 
 from quorate.ops.commands.cluster.copies import describe_loss
-from quorate.primitives.levels import LEVEL, LEVEL_OF_REPLICA_COUNTS
+from quorate.primitives.levels import LEVEL
 from quorate.shards.engine.balancing.nodes import (
     absent_nodes,
     build_node_usages,
@@ -158,7 +158,6 @@ def test_replicas_are_copied_only_from_one_host_that_is_due_and_only_if_that_hel
         (five, down(1, seconds=899.0)),
         (five, down(1, 2)),
         (with_setting(five, "copy-after", 0.0), down(1)),
-        (five._replace(level=LEVEL_OF_REPLICA_COUNTS - 1), down(1)),
         (in_zones("abc"), down(1)),
     ):
         assert not absent_nodes(settled(state, seen))

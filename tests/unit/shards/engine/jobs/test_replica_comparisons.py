@@ -11,7 +11,6 @@ from quorate.bench.verify.world.disk import SimBatch
 from quorate.primitives.wire.ids import NodeId
 from quorate.shards.engine.jobs import replica_comparisons as replicas
 from quorate.shards.replica.interfaces.settings import EngineSettings
-from quorate.shards.replica.system.levels import Levels
 from tests.helpers.stepped_engines import GROUP, SETTINGS, Engines
 
 INTERVAL_MS = 300
@@ -119,19 +118,3 @@ def test_a_large_group_is_compared_in_windows_that_add_up_to_all_rows(
     engines.write(1)
     engines.run(WAIT_MS)
     assert len(found(engines)) == 1
-
-
-@pytest.mark.parametrize("leads", [True, False])
-def test_replicas_on_nodes_of_older_releases_are_compared_too(engines: Engines, leads: bool) -> None:
-    """They hash their whole state. If one leads, another node compares."""
-    leader = engines.leader.node
-    old = leader if leads else NodeId(others(engines)[0])
-    for node, engine in engines.up.items():
-        if node != old:
-            engine.forwarding.levels[old] = Levels(1, 4)
-        else:
-            engine.replica_comparisons._next_pass_ms = 1 << 60  # It compares nothing.
-    engines.write(1)
-    change_row(engines, others(engines)[1])
-    engines.run(WAIT_MS)
-    assert [one["nodes"] for one in found(engines)] == [[f"n{others(engines)[1]}"]]

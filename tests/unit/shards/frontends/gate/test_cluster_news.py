@@ -7,10 +7,9 @@ import trio
 import trio.testing
 
 from quorate.primitives.errors import Code
-from quorate.primitives.levels import LEVEL_OF_ACCESS
 from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
 from quorate.shards.frontends.gate.cluster_news import CATCH_UP_QUERY, CATCH_UP_TIMEOUT_S, ClusterNews
-from quorate.shards.replica.system.records import access_switch_record, level_record
+from quorate.shards.replica.system.records import access_switch_record
 from quorate.shards.replica.system.state import SYSTEM_VOTERS_MAX
 from quorate.shards.replica.system.timing import Timing
 from tests.helpers.growing_engines import Growing
@@ -44,8 +43,6 @@ def test_a_node_that_comes_back_first_has_no_news_until_a_leader_has_told_it_wha
     engines = Engines()
     leader = next(node for node, engine in engines.up.items() if engine.groups[SYSTEM_GROUP].leads)
     stale = next(node for node in engines.up if node != leader)
-    engines.up[leader].propose(level_record(LEVEL_OF_ACCESS), lambda code, result: None)
-    engines.run(1000)
     engines.crash(stale)
     engines.up[leader].propose(access_switch_record(on=True), lambda code, result: None)
     engines.run(1000)

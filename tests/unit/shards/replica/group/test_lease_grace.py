@@ -9,7 +9,6 @@ import pytest
 from quorate.primitives.errors import Code
 from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_catalog_entry
 from quorate.primitives.host.rows.budget import WorkBudget
-from quorate.primitives.levels import LEVEL, LEVEL_OF_LARGE_KEY_SPACES
 from quorate.primitives.replicated.lease_grace import FIND_LEADER_MS, GRACE_MS_MAX, GRACES_MAX
 from quorate.primitives.types.etcd import machine as etcd_machine
 from quorate.primitives.types.kv import machine as kv_machine
@@ -44,15 +43,11 @@ SLOT = SlotId(7)
 class Leased(Engines):
     """Engines with a lease of each kind of key space."""
 
-    def __init__(self, nodes: tuple[int, ...] = NODES, level: int = LEVEL) -> None:
-        self._level = level
+    def __init__(self, nodes: tuple[int, ...] = NODES) -> None:
         super().__init__(nodes, replicas=len(nodes))
         self._sequence = 0
         self._number = self._log(encode_register(Register(SESSION, 1, 3_600_000))).revision
         self._spaces = {kind: self._create(kind) for kind in (ETCD, KV)}
-
-    def enter(self, engine: Engine) -> None:
-        engine.form(self._founding._replace(level=self._level))
 
     def _log(self, record: bytes) -> Answer:
         found: list[bytes] = []
@@ -169,12 +164,11 @@ def test_a_lease_has_its_whole_time_to_live_after_an_outage(outage: Any) -> None
     assert engines.leases() == 0
 
 
-@pytest.mark.parametrize(("level", "left"), [(LEVEL, 2), (LEVEL_OF_LARGE_KEY_SPACES - 1, 0)])
-def test_a_frozen_node_that_is_alone_gives_a_grace_if_its_level_has_one(level: int, left: int) -> None:
-    engines = Leased((1,), level).grant()
+def test_a_frozen_node_that_is_alone_gives_a_grace() -> None:
+    engines = Leased((1,)).grant()
     freeze_all(engines)
     engines.sleep(TTL_MS)
-    assert engines.leases() == left
+    assert engines.leases() == 2
 
 
 def test_a_lease_ends_in_time_if_the_last_outage_came_before_its_renewal() -> None:

@@ -107,7 +107,7 @@ def test_a_command_that_also_stores_is_refused_and_told_what_makes_room(
 
 @pytest.mark.parametrize("op", [CatalogOp.TRANSACT, CatalogOp.PREPARE, CatalogOp.COMMIT])
 @pytest.mark.parametrize("name", ["map", "sorted_map", "value"])
-def test_the_check_of_a_revision_needs_level_15_and_no_space(name: str, op: int) -> None:
+def test_the_check_of_a_revision_needs_no_space(name: str, op: int) -> None:
     (query,) = (at for at, one in OPERATIONS[TYPES[name]].queries.items() if one.name == "HAS_REVISION")
     part = Part(
         PRIMITIVE.revision, TYPES[name], query, PartKind.QUERY, [0] if name == "value" else [KEY, 0], b""
@@ -116,12 +116,9 @@ def test_the_check_of_a_revision_needs_level_15_and_no_space(name: str, op: int)
     asked = Command(bytes(16), 1, PRIMITIVE.slot, 1, 1, 0, CATALOG_ID, 0, Type.CATALOG, op, (), args, body)
     table = full_table()
     check_command(encode_command(asked), asked, table)
-    table.level = 14
-    with pytest.raises(Refused, match="needs level 15"):
-        check_command(encode_command(asked), asked, table)
 
 
-def test_each_call_of_a_transaction_is_checked_for_space_arguments_and_level() -> None:
+def test_each_call_of_a_transaction_is_checked_for_space_and_arguments() -> None:
     def transact(table: PartitionTable, *parts: Part, slot: int = PRIMITIVE.slot) -> None:
         asked = Command(
             bytes(16),
@@ -144,11 +141,8 @@ def test_each_call_of_a_transaction_is_checked_for_space_arguments_and_level() -
     put = remove._replace(op=map_machine.Op.PUT, body=VALUE)
     keyed = put._replace(partition=Partition(PRIMITIVE.slot, 2))
     fence = keyed._replace(op=map_machine.Op.CHECK, args=[KEY, 1], body=b"")
-    over, older = PartitionTable(lambda primitive: 0), PartitionTable(lambda primitive: 0)
-    over.over, older.level = (
-        {PRIMITIVE: QuotaErrors(Refused(Code.QUOTA, "the quota is reached"), None, None)},
-        6,
-    )
+    over = PartitionTable(lambda primitive: 0)
+    over.over = {PRIMITIVE: QuotaErrors(Refused(Code.QUOTA, "the quota is reached"), None, None)}
     for table, code in ((full_table(), Code.DISK_FULL), (over, Code.QUOTA)):
         transact(table, remove, remove._replace(op=map_machine.QueryOp.GET, kind=PartKind.QUERY))
         with pytest.raises(Refused, match="step 2 of 2") as refused:
@@ -160,11 +154,6 @@ def test_each_call_of_a_transaction_is_checked_for_space_arguments_and_level() -
         assert refused.value.code == code
     with pytest.raises(Refused, match="to which the key hashes"):
         transact(PartitionTable(lambda primitive: 2), keyed)
-    previous = PartitionTable(lambda primitive: 0)
-    previous.level = 12
-    for new in (keyed, fence._replace(partition=None)):
-        with pytest.raises(Refused, match="needs level 13"):
-            transact(previous, new)
     for wrong, text in [
         (put._replace(args=[b"no key"]), "key is"),
         (remove._replace(type=Type.CATALOG), "type is 1"),
@@ -172,10 +161,6 @@ def test_each_call_of_a_transaction_is_checked_for_space_arguments_and_level() -
     ]:
         with pytest.raises(Refused, match=f"step 2 of 2: {text}"):
             transact(PartitionTable(lambda primitive: 0), put, wrong)
-    with pytest.raises(Refused, match="a transaction needs level 7"):
-        transact(older, put)
-    with pytest.raises(Refused, match="a name that lies together with others needs level 7"):
-        check(older, Type.CATALOG, CatalogOp.CREATE, ["", "key\x1fname", TYPES["map"], 0, False])
 
 
 def test_a_full_namespace_lets_a_value_be_replaced_by_one_that_is_no_larger() -> None:

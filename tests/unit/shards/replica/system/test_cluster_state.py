@@ -6,6 +6,7 @@ import pytest
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
+from quorate.primitives.levels import LEVEL, LEVEL_MIN
 from quorate.primitives.wire.codec import unpack
 from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
 from quorate.raftgroup.types import ReplicaId
@@ -29,16 +30,12 @@ from tests.helpers.cluster_state import NEW, NODES, Cluster
 from tests.helpers.local_group import MemoryRows
 
 
-def test_nothing_new_is_stored_before_the_level_is_raised() -> None:
-    cluster = Cluster(level=1)
-    assert cluster.state.level == 1 and cluster.state.initial_groups == 4
-    cluster.applier.flush(cluster.rows)
-    (facts,) = [row for key, row in cluster.rows.scan(b"", None) if key.endswith(b"facts")]
-    assert len(unpack(facts)) == 6
-    assert "cluster upgrade" in cluster.refusal(admit_record(*NEW))
-    assert cluster.apply(level_record(2)).code == Code.OK
-    assert cluster.state._replace(shard_map=Cluster().state.shard_map) == Cluster().state
-    assert cluster.apply(admit_record(*NEW)).code == Code.OK
+def test_a_raised_level_changes_nothing_else() -> None:
+    cluster = Cluster(LEVEL_MIN)
+    assert cluster.state.level == LEVEL_MIN and cluster.state.initial_groups == 4
+    assert cluster.apply(level_record(LEVEL)).code == Code.OK
+    expected = Cluster(LEVEL).state
+    assert cluster.state._replace(shard_map=expected.shard_map) == expected
 
 
 def test_a_store_is_admitted_once_however_often_it_asks() -> None:
@@ -60,12 +57,11 @@ def test_a_name_is_free_again_only_when_its_node_is_lost() -> None:
     assert sorted(node.name for node in cluster.state.shard_map.nodes.values()) == ["n1", "n2", "n2.2", "n3"]
 
 
-@pytest.mark.parametrize(("level", "takes_over"), [(13, 0), (14, 3)])
-def test_a_record_that_names_no_replaced_node_keeps_the_recorded_one(level: int, takes_over: int) -> None:
-    cluster, member = Cluster(level), Member(NodeId(2))
+def test_a_record_that_names_no_replaced_node_keeps_the_recorded_one() -> None:
+    cluster, member = Cluster(), Member(NodeId(2))
     cluster.apply(member_record(member, member._replace(takes_over=NodeId(3))))
     cluster.apply(member_record(member, member._replace(labels=(("zone", "b"),))))
-    assert cluster.state.members[member.node].takes_over == takes_over
+    assert cluster.state.members[member.node].takes_over == 3
 
 
 def test_a_node_is_forgotten_only_without_replicas_and_its_id_never_returns() -> None:
@@ -156,14 +152,13 @@ def test_settings_are_part_of_the_state() -> None:
 
 
 @pytest.mark.parametrize(("replicas", "together"), [(3, False), (3, True), (2, False)])
-def test_the_new_level_keeps_how_the_cluster_was_founded(replicas: int, together: bool) -> None:
+def test_the_bootstrap_stores_its_options_as_settings(replicas: int, together: bool) -> None:
     rows = MemoryRows()
-    cluster = Cluster(level=1)
+    cluster = Cluster()
     machines = machines_of(SYSTEM_GROUP)
     cluster.machine, cluster.applier = machines[SystemMachine.TYPE], Applier(SYSTEM_GROUP, rows, machines)
     cluster.applier.initialize([])
     cluster.apply(bootstrap_record(b"c" * 16, b"salt", 4, replicas, NODES, together=together))
-    cluster.apply(level_record(2))
     assert cluster.state.settings == (
         {"leaders": "together"} if together else {"replicas": 2} if replicas == 2 else {}
     )

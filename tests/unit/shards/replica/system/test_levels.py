@@ -12,7 +12,7 @@ from quorate.primitives.wire.codec import pack
 from quorate.primitives.wire.ids import SLOTS, NodeId
 from quorate.router.shardmap import NodeInfo, ShardMap
 from quorate.shards.replica.messages.wire import PeerFrameKind, encode_peer_frame
-from quorate.shards.replica.system.levels import LEGACY_LEVELS, OWN_LEVELS, Levels, find_upgrade_obstacle
+from quorate.shards.replica.system.levels import OWN_LEVELS, Levels, find_upgrade_obstacle
 from quorate.shards.replica.system.state import Member, NodeState
 from quorate.shards.runtime.peers.handshake import decode_hello, encode_hello
 from tests.helpers.fake_engine import HELLO
@@ -28,11 +28,11 @@ def obstacle(states: dict[int, int], levels: dict[int, Levels], level: int) -> s
     return find_upgrade_obstacle(cluster, NodeId(1), connected, level)
 
 
-def test_a_hello_tells_levels_and_node_id_and_one_of_the_former_release_does_not() -> None:
+def test_a_hello_tells_levels_and_node_id_and_one_without_them_is_too_old() -> None:
     payload = encode_hello(PeerFrameKind.HELLO, HELLO)[8:]
     assert decode_hello(payload) == HELLO
     former: list[Any] = [*HELLO[:7]]
-    assert decode_hello(pack(former)) == HELLO._replace(levels=LEGACY_LEVELS, node=0)
+    assert decode_hello(pack(former)) == HELLO._replace(levels=Levels(1, 1), node=0)
     for extra in ([1, 3], [[1], 3], [[1, "2"], 3], [[1, 2], -1]):
         with pytest.raises(Exception, match="malformed levels"):
             decode_hello(encode_peer_frame(PeerFrameKind.HELLO, pack([*former, *extra]))[8:])
@@ -42,9 +42,9 @@ def test_a_hello_tells_levels_and_node_id_and_one_of_the_former_release_does_not
 def test_the_level_can_be_raised_once_every_node_is_connected_and_knows_it() -> None:
     active, lost = NodeState.ACTIVE, NodeState.LOST
     states = {1: active, 2: active, 3: active}
-    assert "n3 is not connected" in obstacle(states, {2: OWN_LEVELS}, 2)
-    levels = {2: OWN_LEVELS, 3: LEGACY_LEVELS}
-    assert "n3 runs a release that does not know level 2" in obstacle(states, levels, 2)
-    assert not obstacle(states, {2: OWN_LEVELS, 3: OWN_LEVELS}, 2)
-    assert not obstacle({**states, 3: lost}, {2: OWN_LEVELS}, 2)
+    assert "n3 is not connected" in obstacle(states, {2: OWN_LEVELS}, LEVEL)
+    levels = {2: OWN_LEVELS, 3: Levels(1, LEVEL - 1)}
+    assert f"n3 runs a release that does not know level {LEVEL}" in obstacle(states, levels, LEVEL)
+    assert not obstacle(states, {2: OWN_LEVELS, 3: OWN_LEVELS}, LEVEL)
+    assert not obstacle({**states, 3: lost}, {2: OWN_LEVELS}, LEVEL)
     assert f"not {LEVEL + 1}" in obstacle(states, {}, LEVEL + 1)

@@ -9,7 +9,7 @@ from quorate.primitives.levels import LEVEL
 from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
 from quorate.raftgroup.types import ReplicaId
 from quorate.shards.node.platform import SystemClock
-from quorate.shards.replica.system.levels import LEGACY_LEVELS, OWN_LEVELS, Levels
+from quorate.shards.replica.system.levels import OWN_LEVELS, Levels
 from quorate.shards.replica.system.records import (
     admit_record,
     forget_node_record,
@@ -30,7 +30,6 @@ from quorate.shards.runtime.peers.membership import (
     find_join_refusal,
     find_member_refusal,
     find_name_reuse_refusal,
-    find_old_member_refusal,
 )
 from quorate.shards.runtime.peers.peers import Peers
 from tests.helpers.cluster_state import NEW, Cluster
@@ -44,13 +43,6 @@ def hello(node: int, name: str, store_id: bytes, levels: Levels = OWN_LEVELS) ->
 def code(cluster: Cluster, theirs: Hello) -> str | None:
     refusal = find_member_refusal(cluster.state, theirs)
     return None if refusal is None else refusal.code
-
-
-def test_a_new_further_process_asks_no_member_that_would_take_it_for_a_computer() -> None:
-    former = hello(2, "n2", b"", Levels(1, 7))
-    assert "needs level 10" in find_old_member_refusal(hello(0, "n1+2", b""), former).text
-    assert find_old_member_refusal(hello(0, "n1+2", b""), hello(2, "n2", b"")) is None
-    assert find_old_member_refusal(hello(0, "n4", b""), former) is None
 
 
 def test_a_removed_node_is_told_so_and_one_that_is_newer_than_the_state_is_accepted() -> None:
@@ -69,13 +61,10 @@ def test_a_peer_with_another_store_or_an_old_program_is_refused() -> None:
     cluster = Cluster()
     assert code(cluster, hello(2, "n2", b"\2" * 16)) is None
     assert code(cluster, hello(2, "n2", b"?" * 16)) == RefusalCode.DISCONNECT
-    assert code(cluster, hello(2, "n2", b"\2" * 16, LEGACY_LEVELS)) == RefusalCode.UPGRADE
+    assert code(cluster, hello(2, "n2", b"\2" * 16, Levels(1, 15))) == RefusalCode.UPGRADE
 
 
-def test_a_cluster_of_the_former_level_admits_no_node() -> None:
-    refusal = find_join_refusal(Cluster(level=1).state, hello(0, "n4", b"4" * 16))
-    assert refusal is not None
-    assert (refusal.code, "quorate cluster upgrade" in refusal.text) == (RefusalCode.STOP, True)
+def test_a_cluster_that_has_not_formed_admits_no_node() -> None:
     unformed = find_join_refusal(None, hello(0, "n4", b"4" * 16))
     assert unformed is not None and unformed.code == RefusalCode.DISCONNECT
 

@@ -9,7 +9,8 @@ from quorate.primitives.wire.limits import PEER_FRAME_BYTES_MAX
 from quorate.router.wire.frames import Splitter
 from quorate.shards.replica.interfaces.effects import Priority
 from quorate.shards.replica.messages.wire import PeerFrameKind, SectionKind, encode_section, split_sections
-from quorate.shards.runtime.peers.queue import FRAME_BYTES_TARGET, PeerQueue
+from quorate.shards.runtime.peers.queue import PeerQueue
+from quorate.shards.runtime.peers.window import Window
 
 
 class Wire:
@@ -35,6 +36,10 @@ class Wire:
         return [payload for frame in self.frames for _, payload in frame]
 
 
+def new_queue(wire: Wire, **limits: int) -> PeerQueue:
+    return PeerQueue(wire, Window(lambda: 0.0), **limits)
+
+
 def control(text: str) -> tuple[int, bytes]:
     return Priority.CONTROL, encode_section(SectionKind.RAFT, text.encode())
 
@@ -53,14 +58,14 @@ def forward(text: str) -> tuple[int, bytes]:
 
 def test_a_round_leaves_as_one_frame_most_urgent_first_and_otherwise_in_order() -> None:
     wire = Wire()
-    PeerQueue(wire).put([bulk("s"), log("a"), control("h"), log("b"), control("v")])
+    new_queue(wire).put([bulk("s"), log("a"), control("h"), log("b"), control("v")])
     assert len(wire.frames) == 1
     assert wire.payloads == [b"h", b"v", b"a", b"b", b"s"]
 
 
 def test_heartbeats_overtake_queued_sections() -> None:
     wire = Wire()
-    queue = PeerQueue(wire)
+    queue = new_queue(wire)
     wire.full = True
     queue.put([log("first")])
     queue.put([bulk("snapshot"), log("second")])
@@ -72,16 +77,9 @@ def test_heartbeats_overtake_queued_sections() -> None:
     assert queue.is_empty
 
 
-def test_frames_stay_near_their_target_and_a_big_section_goes_alone() -> None:
-    wire = Wire()
-    part = FRAME_BYTES_TARGET // 4
-    PeerQueue(wire).put([log("x", part) for _ in range(10)] + [log("x", 3 * FRAME_BYTES_TARGET)])
-    assert [len(frame) for frame in wire.frames] == [3, 3, 3, 1, 1]
-
-
 def test_a_backlog_drops_appends_but_neither_heartbeats_nor_operations() -> None:
     wire = Wire()
-    queue = PeerQueue(wire, drop_bytes=100)
+    queue = new_queue(wire, drop_bytes=100)
     wire.full = True
     queue.put([log("sent")])
     queue.put([log("kept", 400)])
@@ -94,7 +92,7 @@ def test_a_backlog_drops_appends_but_neither_heartbeats_nor_operations() -> None
 
 def test_a_queue_above_its_limit_is_overflowing() -> None:
     wire = Wire()
-    queue = PeerQueue(wire, drop_bytes=100, queued_bytes_max=1000)
+    queue = new_queue(wire, drop_bytes=100, queued_bytes_max=1000)
     wire.full = True
     queue.put([log("sent")])
     for _ in range(100):
@@ -104,4 +102,4 @@ def test_a_queue_above_its_limit_is_overflowing() -> None:
 
 def test_a_section_that_is_too_large_for_a_frame_is_an_invariant_violation() -> None:
     with pytest.raises(InvariantViolation):
-        PeerQueue(Wire()).put([log("x", PEER_FRAME_BYTES_MAX)])
+        new_queue(Wire()).put([log("x", PEER_FRAME_BYTES_MAX)])

@@ -37,14 +37,13 @@ HEARTBEAT = encode_section(SectionKind.HEARTBEATS, b"")
 class Link:
     """A link with an endless buffer and a simulated clock, and the peer at its end."""
 
-    def __init__(self, rate: float = 2.5e6, round_trip_s: float = 0.001, *, is_paced: bool = True) -> None:
+    def __init__(self, rate: float = 2.5e6, round_trip_s: float = 0.001) -> None:
         self.rate, self.round_trip_s = rate, round_trip_s
         self.queued_bytes = self.told_us = 0
         self.now_s = self._free_s = 0.0
         self.window = Window(lambda: self.now_s)
-        self.queue = PeerQueue(self, self.window if is_paced else None)
+        self.queue = PeerQueue(self, self.window)
         self.arrived: list[bytes] = []
-        self.kinds: set[int] = set()
         self.backlog_s = 0.0
         """The longest time that a heartbeat would have waited in the link's buffer."""
         self.frames: deque[tuple[float, int, bytes]] = deque()
@@ -65,7 +64,6 @@ class Link:
         until_s = self.now_s + seconds
         while self.frames and self.frames[0][0] <= until_s:
             self.now_s, kind, payload = self.frames.popleft()
-            self.kinds.add(kind)
             if kind == PeerFrameKind.MARK:
                 self.queue.on_receipt(self.told_us)
                 self.queue.pump()
@@ -116,10 +114,9 @@ def test_entries_do_not_starve_a_snapshot() -> None:
     assert link.run().index(BULK["snapshot"]) <= 1
 
 
-@pytest.mark.parametrize("is_paced", [True, False])
 @pytest.mark.parametrize("seed", range(10))
-def test_each_lane_arrives_whole_and_in_order(seed: int, is_paced: bool) -> None:
-    random, link, sent = Random(seed), Link(is_paced=is_paced), list[bytes]()
+def test_each_lane_arrives_whole_and_in_order(seed: int) -> None:
+    random, link, sent = Random(seed), Link(), list[bytes]()
     for _ in range(40):
         sizes = [random.choice((1, 4086, 4087, 30_000, 200_000)) for _ in range(random.randint(1, 4))]
         sent += [of_group(random.randrange(5), random.randbytes(size)) for size in sizes]
@@ -127,7 +124,6 @@ def test_each_lane_arrives_whole_and_in_order(seed: int, is_paced: bool) -> None
         link.run(random.random() / 10)
     assert sorted(link.run(), key=lane_of) == sorted(sent, key=lane_of)
     assert link.queue.is_empty
-    assert is_paced or link.kinds == {PeerFrameKind.SECTIONS}, "an older peer knows no other kind"
 
 
 @pytest.mark.parametrize("round_trip_s", [0.001, 0.05])
@@ -209,9 +205,8 @@ def test_a_long_queue_drops_only_the_messages_of_groups_with_a_backlog() -> None
 
 
 def test_a_receipt_without_a_mark_is_refused() -> None:
-    for is_paced in (True, False):
-        with pytest.raises(ProtocolError, match="without a MARK"):
-            Link(is_paced=is_paced).queue.on_receipt(0)
+    with pytest.raises(ProtocolError, match="without a MARK"):
+        Link().queue.on_receipt(0)
 
 
 def test_pieces_that_are_malformed_or_never_end_are_refused() -> None:
