@@ -102,7 +102,6 @@ class Serving:
                 SectionKind.REPORT_ASK: jobs.balancer.on_report_request,
                 SectionKind.REPORT: jobs.balancer.on_report,
                 SectionKind.OBSTACLE: jobs.growth.on_obstacle_report,
-                SectionKind.ROOM: lambda now_ms, node, payload: None,
                 SectionKind.SPARE: jobs.balancer.on_room_report,
                 SectionKind.SPACE_REQUEST: snapshots.incoming_copies.on_space_request,
                 SectionKind.GRANT: snapshots.outgoing_copies.on_grant,

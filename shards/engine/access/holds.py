@@ -51,8 +51,8 @@ QUEUED_MAX: Final = 50_000
 """The maximum number of pending checks for each user. It also limits how many passed checks a connection
 remembers."""
 HOLDS_PER_PAGE: Final = 1000
-"""The number of primitive ids in a full page of the answer to ``session-holds``. Never lower it. A node
-treats an answer with fewer ids as complete, and that answer may come from a node of another release."""
+"""The number of primitive ids in a full page of the answer to ``session-holds``. Never lower it. A node of
+release 1.3 first asks without a cursor, and treats an answer with fewer ids as complete."""
 LOOKUPS_MAX: Final = 32
 """The maximum number of ids that one check looks up at the same time."""
 GRACE_MS: Final = 5000
@@ -264,7 +264,7 @@ class HoldChecks:
 
     def _start(self, check: _Check) -> None:
         attempt = _Attempt(check, self._map_version(), grants_of(self._access(), check.guard.caller))
-        self._ask("session-holds", [check.group, check.session_id], partial(self._on_unpaged_reply, attempt))
+        self._ask("session-holds", [check.group, check.session_id, b""], partial(self._on_page, attempt))
 
     def _finish(self, check: _Check, *, has_failed: bool) -> None:
         """Ends the running attempt of a check. A failed check is usually kept for a retry. Any other check is
@@ -279,17 +279,6 @@ class HoldChecks:
         del self._pending[user][check.group, check.session_id]
         if not self._pending[user]:
             del self._pending[user]
-
-    def _on_unpaged_reply(self, attempt: _Attempt, code: int, value: bytes) -> None:
-        """Handles the leader's first reply, which lists the primitives that a session holds or waits for. The
-        request had no cursor, because older leaders do not support paging. If the list is so long that it may
-        be incomplete, the check then requests it again in pages."""
-        if code != Code.OK:
-            self._finish(attempt.check, has_failed=True)
-            return
-        attempt.ids = decode_value(value)
-        attempt.next_cursor = b"" if len(attempt.ids) >= HOLDS_PER_PAGE else None
-        self._proceed(attempt)
 
     def _on_page(self, attempt: _Attempt, code: int, value: bytes) -> None:
         if code != Code.OK:

@@ -52,8 +52,8 @@ def find_ongoing_changes(cluster: Cluster, nodes: Sequence[NodeRow], is_on_datab
 
 
 def find_stuck_group_removals(cluster: Cluster, groups: Sequence[GroupLoad]) -> list[Reason]:
-    """Warns if all data groups are being removed, which can never finish. A leader with an older release may
-    have accepted such removals."""
+    """Warns if all data groups are being removed, which can never finish. Leaders refuse such removals, but
+    stored settings may have them."""
     emptied = set(cluster.get("emptied_groups", []))
     data_groups = {group["group"] for group in groups} - {SYSTEM_GROUP}
     if not data_groups or not data_groups <= emptied or len(data_groups) < cluster["groups"]:

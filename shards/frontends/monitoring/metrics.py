@@ -401,8 +401,8 @@ FAMILIES: Final[tuple[Family[Measurement], ...]] = (
         _make_queue_reader("oldest_s"),
         _QUEUE_LABELS,
         notes="It counts from the end of a task's delay or last attempt, and looks at the next "
-        f"{AGES_SAMPLED} tasks of each of the {AGES_SAMPLED} highest priorities. It leaves out tasks that "
-        "became ready below feature level 16.",
+        f"{AGES_SAMPLED} tasks of each of the {AGES_SAMPLED} highest priorities. It leaves out tasks whose "
+        "rows have no age.",
     ),
     Family(
         "work_queue_waiting_workers",

@@ -55,16 +55,10 @@ def merge_registrations(registered: Iterable[Registration]) -> list[SessionRow]:
             "id": id,
             "groups": sorted(one["group"] for one in registrations),
             "holdings": sum(one["holdings"] for one in registrations),
-            "waiting": _count_waiting_calls(registrations),
+            "waiting": sum(one["waiting"] for one in registrations),
             "timeout_ms": max(one["timeout_ms"] for one in registrations),
             "heard_ms_ago": min(one["heard_ms_ago"] for one in registrations),
             "ending": any(one["ending"] for one in registrations),
         }
         for id, registrations in sorted(sessions.items())
     ]
-
-
-def _count_waiting_calls(registered: list[Registration]) -> int | None:
-    """Returns how many calls of a session are waiting. Returns None if that is unknown, because a node of an
-    older release does not report it."""
-    return sum(one["waiting"] for one in registered) if all("waiting" in one for one in registered) else None

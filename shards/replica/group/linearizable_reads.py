@@ -16,7 +16,7 @@ from quorate.raftgroup.types import Index
 from quorate.shards.replica.interfaces.requests import Origin
 
 NO_MAP_VERSION: Final = -1
-"""The ``map_version`` of a keepalive from an older client, which sends no version and cannot follow slot
+"""The ``map_version`` of a keepalive from a client that sends no version and cannot follow slot
 moves."""
 
 
@@ -39,7 +39,7 @@ class LeaseCheck(NamedTuple):
     @property
     def follows_slot_moves(self) -> bool:
         """Whether the client that sent this keepalive can keep its session when slots move to another group.
-        Only recent releases can, and they show it by sending the version of their shard map."""
+        A client shows that by sending the version of its shard map."""
         return self.map_version != NO_MAP_VERSION
 
 
