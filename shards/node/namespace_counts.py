@@ -133,7 +133,7 @@ class NamespaceCount:
             totals = await _recount_stored_bytes(client, nodes, stored)
             has_all = totals["partitions"] == sum(max(1, one.partitions) for one in stored.values())
             self._update_group_bytes(totals, groups)
-            is_exact = has_all and not totals["uncounted"]  # Nodes of release 1.2 report no bytes per group.
+            is_exact = has_all and not totals["uncounted"]
             usage.used[QuotaKind.BYTES] = totals[QuotaKind.BYTES] if is_exact else sum(self._bytes.values())
             if not is_listed or not (is_exact or groups <= self._counted_groups):
                 usage.incomplete.add(QuotaKind.BYTES)

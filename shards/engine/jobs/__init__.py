@@ -8,6 +8,4 @@
 - ``transaction_resolver.py``: resolves cross-group transactions that their clients left unfinished
 - ``state_hashes.py``, ``hash_scheduler.py``, ``replica_comparisons.py``: compare replicas
 - ``machine_reports.py``: logs the errors of users' state machines
-- ``state_hashes.py``, ``hash_scheduler.py``, ``replica_comparisons.py``, ``machine_digests.py``: compare
-  replicas
 """

@@ -21,7 +21,7 @@ class SessionRow(TypedDict):
     id: str
     groups: list[int]
     holdings: int
-    waiting: int | None
+    waiting: int
     timeout_ms: int
     heard_ms_ago: int
     ending: bool

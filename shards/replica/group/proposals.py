@@ -347,13 +347,17 @@ class Proposals:
                 self.is_holding = bool(queue)
                 return
             size = count = commands = 0
-            for data, record, _ in queue:
+            is_tied = False
+            for data, record, origin in queue:
                 if type(record) is Move:  # A step of a slot move needs an entry of its own.
                     commands = ENTRY_COMMANDS_MAX
                 commands += len(record.bodies) if type(record) is CommandBatch else 1
                 is_full = commands > ENTRY_COMMANDS_MAX or size + len(data) > ENTRY_BYTES_MAX
-                if (count and is_full) or count == len(queue) - self.waiting:
+                if (count and is_full and not is_tied) or count == len(queue) - self.waiting:
                     break
+                # The leader splits a call of a user's state machine into several commands. They must share
+                # an entry with the following record, which answers the call.
+                is_tied = origin.connection == NodePart.NONE and type(record) is Command
                 size += len(data)
                 count += 1
             datas: list[bytes] = []

@@ -32,6 +32,7 @@ from quorate.shards.runtime.peers.handshake import (
     decode_refused,
     describe_old_release,
     encode_hello,
+    explain_refusal,
     is_too_old,
 )
 from quorate.shards.runtime.peers.link import FrameReader
@@ -111,7 +112,13 @@ async def _ask_member(
         with trio.move_on_after(HANDSHAKE_TIMEOUT_S):
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(link.run)
-                reply = await _exchange_join_frames(link, hello, request, lambda theirs: met(theirs, address))
+                reply = await _exchange_join_frames(
+                    link,
+                    f"the node at {format_host_port(address)}",
+                    hello,
+                    request,
+                    lambda theirs: met(theirs, address),
+                )
                 nursery.cancel_scope.cancel()
     finally:
         link.close()
@@ -119,15 +126,16 @@ async def _ask_member(
 
 
 async def _exchange_join_frames(
-    link: SocketLink, hello: Hello, request: JoinRequest, on_welcome: Callable[[Hello], object]
+    link: SocketLink, member: str, hello: Hello, request: JoinRequest, on_welcome: Callable[[Hello], object]
 ) -> Admission | Refusal:
     frames = FrameReader(link)
-    theirs = None
+    levels = None
     try:
         link.send(encode_hello(PeerFrameKind.HELLO, hello))
         kind, payload = await frames.next()
         if kind == PeerFrameKind.WELCOME:
             theirs = decode_hello(payload)
+            levels = theirs.levels
             if is_too_old(theirs):
                 return Refusal(RefusalCode.PEER_TOO_OLD, describe_old_release(theirs.name))
             on_welcome(theirs)
@@ -138,7 +146,7 @@ async def _exchange_join_frames(
                 return decode_admission(payload)
         if kind != PeerFrameKind.REFUSED:
             raise ProtocolError(f"a frame of kind {kind} as the reply to a node that wants to join")
-        return decode_refused(payload, theirs)
+        return explain_refusal(decode_refused(payload), member, levels)
     except LinkLost as error:
         return Refusal(RefusalCode.DISCONNECT, str(error))
     except ProtocolError as error:

@@ -7,15 +7,24 @@ from typing import Any
 
 import pytest
 
-from quorate.primitives.levels import LEVEL
+from quorate.primitives.levels import LEVEL, LEVEL_MIN
 from quorate.primitives.wire.codec import pack
-from quorate.primitives.wire.ids import SLOTS, NodeId
+from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP, NodeId
 from quorate.router.shardmap import NodeInfo, ShardMap
+from quorate.shards.engine.engine import Engine
 from quorate.shards.replica.messages.wire import PeerFrameKind, encode_peer_frame
 from quorate.shards.replica.system.levels import OWN_LEVELS, Levels, find_upgrade_obstacle
+from quorate.shards.replica.system.placement import LEVEL_UNKNOWN
 from quorate.shards.replica.system.state import Member, NodeState
-from quorate.shards.runtime.peers.handshake import decode_hello, encode_hello
+from quorate.shards.runtime.peers.handshake import (
+    Refusal,
+    RefusalCode,
+    decode_hello,
+    encode_hello,
+    explain_refusal,
+)
 from tests.helpers.fake_engine import HELLO
+from tests.helpers.stepped_engines import Engines
 
 
 def obstacle(states: dict[int, int], levels: dict[int, Levels], level: int) -> str:
@@ -36,6 +45,27 @@ def test_a_hello_tells_levels_and_node_id_and_one_without_them_is_too_old() -> N
     for extra in ([1, 3], [[1], 3], [[1, "2"], 3], [[1, 2], -1]):
         with pytest.raises(Exception, match="malformed levels"):
             decode_hello(encode_peer_frame(PeerFrameKind.HELLO, pack([*former, *extra]))[8:])
+
+
+def test_only_a_later_release_can_tell_this_node_to_upgrade() -> None:
+    refusal = Refusal(RefusalCode.UPGRADE, "n1 runs a release that does not know the cluster's level")
+    assert explain_refusal(refusal, "n2", Levels(LEVEL, LEVEL + 1)) == refusal
+    assert explain_refusal(refusal, "n2", None) == refusal
+    assert explain_refusal(refusal, "n2", Levels(1, LEVEL - 1)).code == RefusalCode.PEER_TOO_OLD
+
+
+@pytest.mark.parametrize(("learned", "level"), [(LEVEL, LEVEL), (LEVEL_UNKNOWN, LEVEL_MIN)])
+def test_the_first_leader_waits_for_the_levels_of_all_initial_members(learned: int, level: int) -> None:
+    class Unknown(Engines):
+        def enter(self, engine: Engine) -> None:
+            engine.form(self._founding._replace(level=LEVEL_UNKNOWN))
+
+    engines = Unknown()
+    assert engines.leader_of(SYSTEM_GROUP).cluster is None
+    for engine in engines.up.values():
+        engine.form(engines._founding._replace(level=learned))
+    engines.run(15_000)
+    assert [engine.cluster and engine.cluster.level for engine in engines.up.values()] == [level] * 3
 
 
 @pytest.mark.interpreted

@@ -11,6 +11,7 @@ import trio
 import trio.testing
 
 from quorate.primitives.errors import InvariantViolation
+from quorate.primitives.levels import LEVEL, LEVEL_MIN
 from quorate.primitives.wire.ids import SLOTS, NodeId
 from quorate.router.shardmap import NodeInfo, ShardMap
 from quorate.shards.node.platform import SystemClock
@@ -293,7 +294,7 @@ async def test_a_removed_founding_node_stops_although_no_connection_was_made_sin
         for at, name in enumerate("ab", 1)
     }
     a_map = ShardMap(4, b"c" * 16, b"salt", infos, {}, [0] * SLOTS, [1] * SLOTS)
-    removed = ClusterState(a_map, 2, {}, {}, {}, 10, 1, 1, 0, {}, {}, next_node=4)
+    removed = ClusterState(a_map, LEVEL, {}, {}, {}, 10, 1, 1, 0, {}, {}, next_node=4)
     async with a.running() as in_a, b.running() as in_b:
         if knows:
             async with trio.open_nursery() as nursery:
@@ -311,3 +312,11 @@ async def test_a_removed_founding_node_stops_although_no_connection_was_made_sin
             in_a.cluster = in_b.cluster = removed
             stopped = [await c.stops(NodeRemoved)]
         assert stopped == ["c was removed from the cluster"]
+
+
+async def test_an_initial_member_stops_if_another_one_has_chosen_a_level_that_is_too_low() -> None:
+    (node,) = a_cluster("a")
+    async with node.running():
+        low = ClusterState(A_MAP, LEVEL_MIN - 1, {}, {}, {}, 10, 1, 1, 0, {}, {})
+        with pytest.raises(StartError, match=r"run `quorate cluster upgrade` with release 1\.3"):
+            node.peers.on_cluster_change(low)

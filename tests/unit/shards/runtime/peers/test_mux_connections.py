@@ -20,7 +20,6 @@ from quorate.shards.replica.messages.wire import (
     encode_section,
     split_sections,
 )
-from quorate.shards.replica.system.levels import OWN_LEVELS
 from quorate.shards.runtime.peers import pending
 from quorate.shards.runtime.peers.handshake import (
     PEER_VERSION,
@@ -116,21 +115,6 @@ async def test_a_heartbeat_overtakes_a_section_that_has_begun() -> None:
         assert [part for _, part in in_b.payloads] == [b"heartbeat", bytes(1 << 20)]
 
 
-async def test_a_peer_without_the_feature_gets_neither_pieces_nor_marks(raw: Connect) -> None:
-    (b,) = places("b")
-    async with b.running() as in_b:
-        peer = await raw(b)
-        await peer.meet(in_b, "a", levels=OWN_LEVELS)
-        await in_b.saw("up", "a", "boot")
-        b.mux.send("a", [log(bytes(1 << 20))] * 3)
-        kinds: list[int] = []
-        while kinds.count(PeerFrameKind.SECTIONS) < 3:
-            found = await peer.next()
-            assert found is not None
-            kinds.append(found[0])
-        assert set(kinds) <= {PeerFrameKind.SECTIONS, PeerFrameKind.PING}
-
-
 async def test_a_restarted_peer_gets_nothing_that_was_queued_for_its_old_boot() -> None:
     a, b = places("ab")
     async with a.running() as in_a:
@@ -162,11 +146,11 @@ async def test_heartbeats_overtake_the_queue_of_a_slow_peer(raw: Connect) -> Non
         while True:
             found = await peer.next()
             assert found is not None
-            parts = [part for _, part in split_sections(found[1])]
-            if b"heartbeat" in parts:
+            kind, payload = found
+            if kind == PeerFrameKind.SECTIONS and (SectionKind.RAFT, b"heartbeat") in split_sections(payload):
                 break
-            before += len(parts)
-        assert before < 15
+            before += len(payload)
+        assert before < 1 << 20
 
 
 async def test_a_silent_peer_is_disconnected_and_one_that_only_pings_is_not(raw: Connect) -> None:
