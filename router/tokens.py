@@ -5,7 +5,7 @@ A token is ``quorate_ID_SECRET``. The cluster knows the id, and an argon2id hash
 The secret has 160 random bits, so a slow hash protects it no better than a fast one. But a slow hash lets any
 caller who knows the id use up a node's CPU time. So the salt of the argon2id hash is a fast hash (the
 *fingerprint*) of the secret, and nodes compare only the fingerprint. The argon2id hash is still stored,
-because nodes of older releases must check the same token.
+because it is part of the user's row, which replicas of release 1.3 must store identically.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ TOKEN_PREFIX: Final = "quorate"
 _FINGERPRINT_PREFIX: Final = b"sha"
 _MARKED_SALT: Final = re.compile(r"\$c2hh[A-Za-z0-9+/]{40}\$")
 """Matches a fingerprint that serves as the salt of a stored hash: ``_FINGERPRINT_PREFIX`` and 30 bytes, in
-base64. Older releases used random salts of 16 bytes."""
+base64. Other stored hashes have a random salt of 16 bytes."""
 _SECRET: Final = re.compile(r"(quorate_[a-km-np-z2-9]{12}_)[a-km-np-z2-9]{4,}")
 """Matches a token from ``quorate token create``, whole or truncated."""
 _PASSWORD: Final = re.compile(

@@ -32,8 +32,7 @@ PARTITIONED_WEIGHT: Final = 16
 """Towards ``CONCURRENT_DELETIONS_MAX``, deleting a partitioned primitive counts as this many deletions. The
 reason is that a node runs only 32 such deletions at a time, and delays further ones by a second."""
 _NO_GROUP_PREFIX: Final = "there is no group"
-_NO_OPERATION_PREFIX: Final = "there is no operation"
-"""The prefixes of a node's error messages for an unknown group and an unknown operation."""
+"""The prefix of a node's error message for an unknown group."""
 
 
 class Namespace(NamedTuple):
@@ -113,9 +112,6 @@ class Namespaces:
         except (Unavailable, Overloaded):
             answer = None
         except ProtocolError as error:
-            if str(error).startswith(_NO_OPERATION_PREFIX):
-                text = "a node runs an older release that cannot list namespaces: upgrade every node first"
-                raise ProtocolError(text) from None
             if not str(error).startswith(_NO_GROUP_PREFIX):
                 raise
             if group not in (await self._fetch_shard_map()).groups:

@@ -287,7 +287,7 @@ class WorkQueueStats(TypedDict):
     submitted: int
     completed: int
     oldest_s: float | None
-    """How long the oldest ready task has waited; None if it became ready below feature level 16."""
+    """How long the oldest ready task has waited; None if its row does not record that time."""
 
 
 class ConsumerStats(TypedDict):
@@ -317,7 +317,7 @@ class RunningTask(SessionRow):
     id: int
     attempt: int
     running_s: float | None
-    """How long the task has been running; None if the worker took it below feature level 16."""
+    """How long the task has been running; None if its row does not record that time."""
 
 
 class RunningPage(TypedDict):

@@ -122,12 +122,12 @@ class Capabilities(NamedTuple):
 
 
 MOVES: Final = "moves"
-"""The protocol feature that lets a client handle slot moves between groups. With it, keepalives include slots
-and the version of the shard map."""
+"""The protocol feature that lets a client handle slot moves between groups. With it, keepalives include the
+version of the shard map."""
 JOINS: Final = "joins"
 """The protocol feature for JOIN requests, which attach a moved slot to the client's registration in the
-slot's new group. With it, nodes send the cluster's feature level along with the shard map. That level says
-whether groups accept JOIN."""
+slot's new group. With it, nodes send the cluster's feature level along with the shard map. Clients of release
+1.3 follow moved slots only at nodes that name this feature and ``MOVES``."""
 TRACES: Final = "traces"
 """The protocol feature for sending the trace contexts of requests."""
 CAPABILITIES: Final = Capabilities(VERSION, VERSION, (MOVES, TRACES, JOINS))
@@ -151,7 +151,7 @@ class Negotiated(NamedTuple):
 
 
 class NoCommonVersion(ProtocolError):
-    """The two ends have no version in common."""
+    """The two ends have no version in common, or the client lacks a feature that the node relies on."""
 
 
 def negotiate(client: Capabilities, node: Capabilities) -> Negotiated:
@@ -282,8 +282,7 @@ class Welcome(NamedTuple):
 
 
 _GREETING: Final = 2
-"""The first item of every HELLO. Older nodes, which do not support version ranges, accept no other number.
-They ignore the rest of the handshake's payload (the blob)."""
+"""The first item of every HELLO. The versions that the client supports are in the blob."""
 
 
 def encode_hello(
@@ -297,7 +296,7 @@ def encode_hello(
     short_name = name.encode()[:NAME_BYTES_MAX].decode(errors="ignore")
     extra_items: list[Any] = [token] if token or seen is not None or caller_address else []
     if seen is not None:
-        # One flat list, since nodes of all releases limit the nesting depth.
+        # One flat list, since nodes limit the nesting depth.
         extra_items.append(
             [seen.cluster_id, *seen.boot_ids, *[part for pair in seen.revisions for part in pair]]
         )

@@ -104,11 +104,11 @@ ENVELOPES: Final[dict[int, str]] = {
     FrameKind.MAP: "[], or [level] or [level, election timeout] if the request had two items",
     FrameKind.KEEPALIVE: (
         "[n, session id, [[group, session number], …]]; with the feature 'moves' [[group, session number,"
-        " slot, map version], …]"
+        " 65535, map version], …]"
     ),
     FrameKind.KEEPALIVE_REPLY: (
-        "[n, [[group, session number, ownership version], …], [[group, session number], …]], with a slot"
-        " behind each if the keepalive had them, and [[group, session number, slot, …], …]"
+        "[n, [[group, session number, ownership version], …], [[group, session number], …]], with 65535"
+        " behind each if the keepalive had it, and [[group, session number, 65535, …], …]"
     ),
     FrameKind.STATUS_REQUEST: "[request id, with hashes]",
     FrameKind.STATUS: "[request id]",
@@ -174,7 +174,7 @@ def decode_control(payload: bytes) -> tuple[list[Any], bytes]:
 
 def encode_keepalive(number: int, session_id: bytes, leases: list[list[int]], patience_ms: int = 0) -> bytes:
     """Encodes a KEEPALIVE frame. The node may delay it by up to ``patience_ms`` (at most 255) to batch it.
-    That value is sent as a blob of one byte, which older nodes ignore."""
+    That value is sent as a blob of one byte."""
     blob = bytes((patience_ms,)) if patience_ms else b""
     return encode_control(FrameKind.KEEPALIVE, [number, session_id, leases], blob)
 

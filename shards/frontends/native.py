@@ -29,6 +29,8 @@ from quorate.router.tls.certificates import REVOKED
 from quorate.router.tls.tlssession import TlsSession
 from quorate.router.wire.connection import (
     CAPABILITIES,
+    JOINS,
+    MOVES,
     SPARE,
     Capabilities,
     Connection,
@@ -476,8 +478,14 @@ class ClientServer:
             client.session.trust()
 
     def _send_welcome(self, client: _Client, hello: Hello, shard_map: ShardMap) -> None:
-        protocol, offered = client.protocol, self._capabilities
-        if SPARE in hello.capabilities.features:
+        protocol, offered, features = client.protocol, self._capabilities, hello.capabilities.features
+        # Such a client would renew each moved slot separately, and lose what it holds there.
+        if MOVES in features and JOINS not in features:
+            raise NoCommonVersion(
+                f"the client has the protocol feature {MOVES!r} without {JOINS!r}: "
+                "upgrade the client to release 1.3 or later"
+            )
+        if SPARE in features:
             self.door.mark_spare(client.visit)
             offered = with_spare(offered)
         protocol.negotiated = negotiate(hello.capabilities, offered)

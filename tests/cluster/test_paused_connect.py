@@ -46,12 +46,12 @@ def test_a_client_connects_again_after_a_pause(backend, tls):
             assert client.counter("starts").get() == CLIENTS
 
 
-def test_a_client_connects_again_after_such_a_refusal_by_release_1_0():
+def test_a_client_connects_again_after_its_greeting_came_too_late():
     def refuse_twice():
         for _ in range(2):
             with listener.accept()[0] as connection:
                 connection.recv(4096)
-                connection.sendall(encode_refused("protocol", "the client sent no greeting within 5 s"))
+                connection.sendall(encode_refused("unavailable", "the client sent no greeting within 5 s"))
 
     with socket.create_server(("127.0.0.1", 0)) as listener:
         listener.settimeout(GUARD_S)

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from quorate.primitives.errors import Code, ProtocolError
-from quorate.primitives.host.applier import Applier
+from quorate.primitives.host.applier import Applier, ApplierLimits
 from quorate.primitives.host.partitions.catalog import decode_catalog_entry, lookup_id_query
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.registry import machines
@@ -61,6 +61,9 @@ from tests.helpers.router_streams import ModelStreams
 
 CLUSTER_ID: Final = b"cluster-of-tests"
 SALT: Final = b"salt"
+
+
+_LIMITS = ApplierLimits()
 
 
 class ModelConnection:
@@ -149,15 +152,18 @@ class ModelGroup:
     """A group: its state, its leader, its deferred answers, and when it last heard from each session.
     Followers apply the log when they are queried, unless they lag."""
 
-    def __init__(self, group: GroupId, slots: list[int], nodes: list[int]) -> None:
+    def __init__(
+        self, group: GroupId, slots: list[int], nodes: list[int], limits: ApplierLimits = _LIMITS
+    ) -> None:
         self.id = group
+        self.limits = limits
         self.slots = slots
         self.nodes = nodes
         self.log: list[bytes] = []
         self.lagging: set[int] = set()
         """Nodes whose followers apply nothing."""
         self._followers: dict[int, tuple[Applier, int]] = {}
-        self.applier = Applier(group, MemoryRows(), machines())
+        self.applier = Applier(group, MemoryRows(), machines(), limits=self.limits)
         self.applier.initialize([SlotId(slot) for slot in slots], 1)
         self.leader = 0
         """0 means no leader."""
@@ -173,7 +179,7 @@ class ModelGroup:
             return self.applier
         applier, applied = self._followers.get(node, (None, 0))
         if applier is None:
-            applier = Applier(self.id, MemoryRows(), machines())
+            applier = Applier(self.id, MemoryRows(), machines(), limits=self.limits)
             applier.initialize([SlotId(slot) for slot in self.slots], 1)
         if node not in self.lagging:
             for entry in self.log[applied:]:
@@ -188,7 +194,9 @@ class ModelCluster:
     None or a fault: ``refused``, ``lost_before``, ``lost_after``, ``silent`` or ``denied``. The last one is
     for commands on primitives: a client may always give back what it has."""
 
-    def __init__(self, nodes: int = 3, groups: int = 4, *, replicas: int | None = None) -> None:
+    def __init__(
+        self, nodes: int = 3, groups: int = 4, *, replicas: int | None = None, limits: ApplierLimits = _LIMITS
+    ) -> None:
         self.now_ms = 0
         self.frames = 0
         self.operations = 0
@@ -200,8 +208,8 @@ class ModelCluster:
         self.patiences: list[int] = []
         """That of each keepalive so far."""
         self.capabilities = CAPABILITIES
-        self.level = LEVEL
         """The protocol versions and features that nodes offer."""
+        self.level = LEVEL
         self.tokens: set[str] | None = None
         """The valid tokens; None: nodes serve everybody."""
         self.forwards = True
@@ -227,7 +235,7 @@ class ModelCluster:
             [1] * SLOTS,
         )
         self.groups = {
-            group: ModelGroup(group, self.map.slots_of(group), [node for _, node in info.replicas])
+            group: ModelGroup(group, self.map.slots_of(group), [node for _, node in info.replicas], limits)
             for group, info in infos.items()
         }
         for group, info in infos.items():

@@ -440,7 +440,7 @@ class FakeNode:
         if kind == FrameKind.HELLO:
             return encode_welcome(Welcome(VERSION, bytes(16), 1, bytes(16), 1))
         if kind == FrameKind.MAP_REQUEST:
-            return encode_control(FrameKind.MAP, [], self._map)
+            return encode_control(FrameKind.MAP, [LEVEL], self._map)
         if kind == FrameKind.OPS:
             return encode_answers(
                 [(request, self._answer_record(record)) for request, _, record in decode_requests(payload)]

@@ -247,9 +247,8 @@ class SimClient(Openers):
             return f"c{self.number}: gone"
         now = self.now_ms()
         groups = "; ".join(
-            f"g{group} {registration.state.value} number {registration.number}"
+            f"g{group} {session.own.state.value} number {session.own.number}"
             for group, session in sorted(self.core.groups.items())
-            for registration in session.registrations()
         )
         tasks = sum(not task.is_done for task in self._counted_tasks)
         return f"c{self.number}: {self.core.state(now)}, {len(self._wires)} wires, {tasks} tasks; {groups}"

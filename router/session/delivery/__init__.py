@@ -2,8 +2,7 @@
 node's side of it:
 
 - ``registrations.py``: why a command takes effect once, however often the client sends it. Start here
-- ``joins.py``: why a command still takes effect once when its slot moves; ``former_moves.py``: slot moves
-  below feature level 8
+- ``joins.py``: why a command still takes effect once when its slot moves
 - ``takeover.py``: why a command still takes effect once when another node continues a gRPC program's session
 
 ``groups.py`` manages all calls to one group. ``slot_commands.py`` manages a group's commands, and

@@ -332,6 +332,6 @@ class Joins(SlotCommands):
         elif answer.code == Code.OK:
             self._pace.on_success()
             registration.adopt_pipeline(self._pop_slot(slot))
-        else:  # The group's leader may not know the cluster's feature level yet.
+        else:
             self._pace.block(now_ms)
             self.rewind_pipeline(self.pipelines[slot])

@@ -20,7 +20,7 @@ from quorate.primitives.wire.limits import LARGE_BYTES, SHARED_FRAME_BYTES_MAX
 from quorate.router.session.calls import Call, Trace
 from quorate.router.session.network.routes import NodeLink, Routes, replica_nodes
 from quorate.router.session.settings import Random, SessionSettings
-from quorate.router.wire.connection import JOINS, TRACES, SeenState, encode_hello
+from quorate.router.wire.connection import SeenState, encode_hello
 from quorate.router.wire.frames import (
     REQUEST_OVERHEAD_BYTES,
     FrameKind,
@@ -140,7 +140,7 @@ class Outgoing:
 
     def _add_trace(self, request: int, trace: Trace) -> None:
         context = trace.sent(self._link.address)
-        if len(self._traces) < TRACES_PER_FRAME_MAX and TRACES in self._link.protocol.negotiated.features:
+        if len(self._traces) < TRACES_PER_FRAME_MAX:
             self._traces.append([request, context])
 
     def flush_frame(self) -> None:
@@ -262,16 +262,13 @@ class Connections:
 
     def request_map(self, now_ms: int, link: NodeLink, *, if_newer: bool) -> None:
         """Asks the node at ``link`` for its shard map. With ``if_newer``, the reply omits the map unless it
-        is newer than the client's. Nodes of older releases always send it."""
+        is newer than the client's. The reply always has the cluster's feature level."""
         shard_map = self.routes.shard_map
         self.expect(now_ms, link)
         link.maps_due += 1
         link.last_request_before_map = self.next_request - 1
         version = shard_map.version if if_newer and shard_map is not None else 0
-        items: list[Any] = [version] if version else []
-        if JOINS in link.protocol.negotiated.features:
-            items = [version, True]
-        self.send(link, encode_control(FrameKind.MAP_REQUEST, items))
+        self.send(link, encode_control(FrameKind.MAP_REQUEST, [version, True]))
 
     def on_map_received(self, now_ms: int) -> None:
         """Records that a node has answered a request for the shard map, with or without a newer map."""

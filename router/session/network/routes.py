@@ -24,7 +24,13 @@ from collections import deque
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from quorate.primitives.errors import ClusterMismatch, PermissionDenied, ProtocolError, QuorateError
+from quorate.primitives.errors import (
+    ClusterMismatch,
+    PermissionDenied,
+    ProtocolError,
+    QuorateError,
+    UpgradeNeeded,
+)
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.primitives.wire.limits import LARGE_BYTES
 from quorate.router.session.calls import Call, CallKind
@@ -331,15 +337,15 @@ class Routes:
     def fatal_error(self) -> QuorateError | None:
         """The error to report if the client can never connect, or else None. It is set if the client has
         never connected, and every given address has failed permanently, for example because it speaks another
-        protocol. If the errors differ, ``PermissionDenied`` takes precedence. Calls that began before the
-        last address failed get that error too."""
+        protocol. ``PermissionDenied`` and ``UpgradeNeeded`` take precedence, since they concern the whole
+        cluster. Calls that began before the last address failed get that error too."""
         if self.was_up:
             return None
         errors = [error for address in self._seeds if (error := self._endpoints[address].error) is not None]
         if len(errors) < len(self._seeds):
             return None
         for error in errors:
-            if isinstance(error, PermissionDenied):
+            if isinstance(error, (PermissionDenied, UpgradeNeeded)):
                 return error
         return errors[0] if len(errors) == 1 else ProtocolError("; ".join(map(str, errors)))
 
@@ -444,10 +450,11 @@ class Routes:
         self._next_connection += 1
         return link
 
-    def on_welcome(self, link: NodeLink, node: NodeId) -> bool:
-        """Records that ``node`` has accepted the client's handshake on ``link``. Returns False if the client
+    def on_welcome(self, link: NodeLink) -> bool:
+        """Begins to use ``link``, whose node has accepted the client's handshake. Returns False if the client
         already has another connection to that node, so that ``link`` can be closed."""
-        endpoint = self._endpoints[link.address]
+        node, endpoint = link.node_id, self._endpoints[link.address]
+        assert node is not None
         endpoint.error, endpoint.has_served = None, True
         endpoint.reason, endpoint.is_refused, endpoint.is_foreign = "", False, False
         endpoint.backoff.reset()
@@ -455,7 +462,6 @@ class Routes:
             # The node is already connected through another address, such as "localhost". Do not use this
             # address for a while.
             return False
-        link.node_id = node
         link.is_up = self.was_up = True
         self.nodes[node] = link
         return True

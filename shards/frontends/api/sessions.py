@@ -63,8 +63,8 @@ class MoveInfo(NamedTuple):
     session_id: bytes
     claims: Claims | None
     """The grants that the program claims from its previous node. None if the session has not moved yet."""
-    is_possible: Callable[[], bool]
-    """Returns whether the cluster currently supports moving sessions."""
+    is_possible: bool
+    """Whether another service can take the session over; False at a proxy."""
 
 
 class MovableStream(Protocol):
@@ -379,7 +379,7 @@ class Session:
                 state=state,
                 outage=format_unreachable(failures) if failures and state != "connected" else "",
                 api_version=API_VERSION,
-                is_movable=self.moving is not None and self.moving.is_possible(),
+                is_movable=self.moving is not None and self.moving.is_possible,
                 is_leaving=self._is_leaving,
                 trouble=self._trouble,
             )

@@ -6,9 +6,6 @@ The receiver accepts the text only together with a node's certificate. The conne
 rights instead of the node's. Without TLS a node cannot prove that it is a node, so it sends the caller's own
 token.
 
-An older release ignores the text, and would give the caller a node's rights. So the connection is used only
-if the answering node is known to restrict it to the user's rights.
-
 The text is ``quorate_for_TOKENID:USER``. The caller's host, for the audit log, is the sixth item of HELLO's
 blob, after the fifth or an empty list. Nodes trust that item only with a node's certificate or, without TLS,
 from the host of a connected node.
@@ -16,7 +13,6 @@ from the host of a connected node.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from functools import partial
 from typing import Final
 from urllib.parse import quote, unquote
@@ -28,27 +24,16 @@ from quorate.router.links.link import LinkLost, SocketLink
 from quorate.router.links.network import SYSTEM, NetworkStream, Transfer, open_stream
 from quorate.router.links.tlslink import TlsTransfer, dial_secured
 from quorate.router.tls.certificates import Credentials
-from quorate.router.wire.connection import (
-    Hello,
-    Welcome,
-    decode_hello,
-    decode_refused,
-    decode_welcome,
-    encode_hello,
-)
+from quorate.router.wire.connection import Hello, decode_hello, decode_refused, encode_hello
 from quorate.router.wire.frames import HEADER_BYTES, FrameKind, Splitter
 from quorate.shards.engine.access.audit import SHOWN_CHARS_MAX, Caller
 from quorate.shards.engine.access.control import DENIED
 from quorate.shards.runtime.process.faults import faults
 
 ON_BEHALF_PREFIX: Final = "quorate_for_"
-TOO_OLD: Final = (
-    "a node that may run an older release is not asked for callers of --grpc, since it would not apply their "
-    "rights; upgrade all nodes"
-)
 NOT_SERVED: Final = (
     "another node refuses a caller of --grpc, so its watches there wait; unless the caller's token has just "
-    "ended, upgrade that node, or give it its certificate"
+    "ended, give that node its certificate"
 )
 
 
@@ -71,16 +56,9 @@ def caller_from_hello(peer_identity: Caller, hello: Hello, is_from_node: bool) -
     return caller, token
 
 
-async def dial_for(
-    caller: Caller,
-    token: str,
-    address: str,
-    credentials: Credentials | None,
-    enforces_rights: Callable[[Welcome], bool],
-) -> SocketLink:
+async def dial_for(caller: Caller, token: str, address: str, credentials: Credentials | None) -> SocketLink:
     """Connects to the node at ``address`` on behalf of ``caller``. ``token`` is the caller's own token.
-    ``enforces_rights`` gets the other node's greeting, and returns whether that node restricts the connection
-    to the caller's rights. Raises ``OSError``."""
+    Raises ``OSError``."""
     try:
         host, port = split_address(address)
     except ValueError as error:  # A node may advertise an invalid address.
@@ -90,29 +68,21 @@ async def dial_for(
     # With --allow-plaintext, the connection may have no TLS. This node then has no certificate with which to
     # vouch for the caller, so send the caller's own token.
     if not isinstance(transfer, TlsTransfer) or caller.is_trusted:
-        return _OnBehalfLink(stream, transfer, caller.address, token, lambda welcome: True)
-    return _OnBehalfLink(stream, transfer, caller.address, on_behalf_of(caller), enforces_rights)
+        return _OnBehalfLink(stream, transfer, caller.address, token)
+    return _OnBehalfLink(stream, transfer, caller.address, on_behalf_of(caller))
 
 
 class _OnBehalfLink(SocketLink):
-    """A link that inserts the caller's identity into the client's greeting, and checks the other node's
-    answer before the client sees it. A client sends no request until it has that answer."""
+    """A link that inserts the caller's identity into the client's greeting, and logs if the other node
+    denies the caller."""
 
-    __slots__ = ("_address", "_enforces_rights", "_is_introduced", "_token")
+    __slots__ = ("_address", "_is_answered", "_is_introduced", "_token")
 
-    def __init__(
-        self,
-        stream: NetworkStream,
-        transfer: Transfer,
-        address: str,
-        token: str,
-        enforces_rights: Callable[[Welcome], bool],
-    ) -> None:
+    def __init__(self, stream: NetworkStream, transfer: Transfer, address: str, token: str) -> None:
         super().__init__(stream, transfer)
         self._address: Final = address
         self._token: Final = token
-        self._enforces_rights: Callable[[Welcome], bool] | None = enforces_rights
-        """The check to apply to the other node's answer; None once the answer has passed it."""
+        self._is_answered = False
         self._is_introduced = False
 
     def send(self, data: bytes) -> bool:
@@ -124,7 +94,7 @@ class _OnBehalfLink(SocketLink):
 
     async def receive(self) -> bytes:
         data = await super().receive()
-        if self._enforces_rights is None:
+        if self._is_answered:
             return data
         splitter = Splitter()
         try:
@@ -132,13 +102,9 @@ class _OnBehalfLink(SocketLink):
             while (frame := splitter.pop()) is None:
                 splitter.push(piece := await super().receive())
                 data += piece
-            is_safe = frame[0] == FrameKind.REFUSED or self._enforces_rights(decode_welcome(frame[1]))
             if frame[0] == FrameKind.REFUSED and decode_refused(frame[1])[0] == DENIED:
                 faults.log(NOT_SERVED, is_misuse=True)
         except ProtocolError as error:
             raise LinkLost(str(error)) from error
-        if not is_safe:
-            faults.log(TOO_OLD, is_misuse=True)
-            raise LinkLost(TOO_OLD)
-        self._enforces_rights = None
+        self._is_answered = True
         return data

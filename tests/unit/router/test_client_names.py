@@ -126,8 +126,3 @@ async def test_namespaces_are_listed_although_slots_never_rest(autojump_clock: M
     groups = Groups({5: Map(1, 1, 1, 2, 2, 1), 11: Map(2, 1, 1, 2, 2, 1), 17: Map(2, 2, 1, 2, 2, 1)})
     assert [name for name, _ in await namespaces(groups)] == sorted(set(WORDS))
     assert groups.answers < 17
-
-
-async def test_a_node_that_cannot_list_namespaces_is_named_as_older(autojump_clock: MockClock) -> None:
-    with pytest.raises(ProtocolError, match=r"older release .* upgrade every node"):
-        await namespaces(Groups({1: ProtocolError("there is no operation 'namespaces'")}))

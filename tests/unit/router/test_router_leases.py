@@ -16,8 +16,7 @@ from quorate.router.session.delivery.registrations import RegistrationState
 from quorate.router.session.leasing.keepalives import Keepalives
 from quorate.router.session.leasing.leases import LeaseClock
 from quorate.router.session.settings import SessionSettings
-from quorate.router.wire.connection import MOVES, Capabilities
-from quorate.router.wire.frames import HEADER_BYTES, VERSION, decode_control
+from quorate.router.wire.frames import HEADER_BYTES, decode_control
 from tests.helpers.router_driver import Driver, counter, home, idle_holder, lock, number
 from tests.helpers.router_model import ModelCluster, RandomFaults
 
@@ -25,11 +24,8 @@ _NUMBER = struct.Struct(">q")
 _U64 = struct.Struct(">Q")
 
 
-@pytest.mark.parametrize("features", [(), (MOVES,)])
-def test_keepalives_keep_a_lock_whatever_nodes_know_of_moving_slots(features: tuple[str, ...]) -> None:
-    cluster = ModelCluster()
-    cluster.capabilities = Capabilities(VERSION, VERSION, features)
-    driver = Driver(cluster, settings=SessionSettings(timeout_ms=1000))
+def test_keepalives_keep_a_lock() -> None:
+    driver = Driver(ModelCluster(), settings=SessionSettings(timeout_ms=1000))
     ref = lock("l")
     driver.wait(driver.command(ref, LockOp.ACQUIRE, [], deferred=True))
     driver.pass_ms(10_000)
@@ -237,18 +233,6 @@ def test_a_client_that_holds_a_lock_leaves_as_soon_as_its_nodes_answer() -> None
     idle_holder(driver)
     driver.core.end_sessions(driver.now_ms)
     driver.run(lambda: not driver.cluster.groups[1].applier.sessions, 100)
-
-
-def test_a_reply_without_slots_ends_no_registration_of_a_client_that_follows_slots() -> None:
-    """A node that does not know yet that slots move reports a registration as ended if one has left."""
-    driver = Driver(ModelCluster(groups=1))
-    driver.wait(driver.command(counter("c"), CounterOp.ADD, [1]))
-    groups = driver.core.groups
-    own, keepalives = groups[GroupId(1)].own, Keepalives(driver.core.session_id, driver.core.settings)
-    assert not keepalives.on_reply(driver.now_ms, [1, [], [[1, own.number]]], groups, {}, follows=True)
-    assert own.state is RegistrationState.READY
-    assert keepalives.on_reply(driver.now_ms, [1, [], [[1, own.number]]], groups, {})
-    assert own.state is RegistrationState.LAPSED
 
 
 def test_a_keepalive_reply_confirms_only_the_leases_it_names() -> None:

@@ -53,7 +53,7 @@ def test_writes_look_their_names_up_until_one_is_missing() -> None:
 @pytest.mark.parametrize(
     ("code", "error"),
     [(Code.DENIED, PermissionDenied), (Code.BAD_REQUEST, ProtocolError)],
-    ids=["no right", "a name that an older node rejects"],
+    ids=["no right", "a name that the node rejects"],
 )
 def test_a_write_whose_lookup_is_refused_gets_the_refusal_of_create(code, error) -> None:
     driver, asked = new_client({LOOKUP: code, CREATE: code})

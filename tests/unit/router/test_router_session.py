@@ -17,6 +17,8 @@ from quorate.primitives.errors import (
     UpgradeNeeded,
 )
 from quorate.primitives.handles.reference import Reference
+from quorate.primitives.host.applier import ApplierLimits
+from quorate.primitives.levels import LEVEL_MIN
 from quorate.primitives.types.counter.machine import Op as CounterOp
 from quorate.primitives.types.counter.machine import QueryOp as CounterQuery
 from quorate.primitives.types.lock.machine import Op as LockOp
@@ -395,13 +397,12 @@ def test_deferred_calls_delay_no_others_and_are_all_granted() -> None:
     assert all(dedup.held <= 2 for dedup in session.dedups.values())
 
 
-def of_level_11() -> ModelCluster:
-    """One group, which stores few answers."""
-    cluster = ModelCluster(groups=1)
-    cluster.level = 11
-    for group in cluster.groups.values():
-        group.applier._levels.former = 11
-    return cluster
+FEW_WAITS = SessionSettings(deferred_max=1000)
+
+
+def with_few_answers() -> ModelCluster:
+    """One group, which stores hardly more answers than ``FEW_WAITS`` lets wait."""
+    return ModelCluster(groups=1, limits=ApplierLimits(answers_stored_max=FEW_WAITS.deferred_max + 24))
 
 
 @pytest.mark.parametrize("seen", [0, 500])
@@ -409,10 +410,10 @@ def of_level_11() -> ModelCluster:
 def test_as_many_cancelled_calls_as_may_wait_leave_room_for_others(seen: int) -> None:
     """The group keeps the answers of granted calls until they are withdrawn, and takes no other command while
     it keeps too many."""
-    cluster = of_level_11()
-    taker, other = Driver(cluster), Driver(cluster, seed=1)
+    cluster = with_few_answers()
+    taker, other = Driver(cluster, settings=FEW_WAITS), Driver(cluster, seed=1)
     ref = Reference("", "q", Queue.TYPE, 0, None)
-    most = SessionSettings().former_deferred_max
+    most = FEW_WAITS.deferred_max
     takes = [taker.command(ref, QueueOp.TAKE, [], deferred=True) for _ in range(most)]
     taker.pass_ms(100)
     if seen:
@@ -428,10 +429,10 @@ def test_as_many_cancelled_calls_as_may_wait_leave_room_for_others(seen: int) ->
 
 def test_calls_that_do_not_wait_take_no_room_of_those_that_do() -> None:
     """A queue's offers may stand between its takes."""
-    driver = Driver(of_level_11())
+    driver = Driver(with_few_answers(), settings=FEW_WAITS)
     ref = Reference("", "q", Queue.TYPE, 0, None)
     driver.wait(driver.command(ref, QueueOp.OFFER, [], encode_value("first")))
-    most = SessionSettings().former_deferred_max
+    most = FEW_WAITS.deferred_max
     takes = [driver.command(ref, QueueOp.TAKE, [], deferred=True) for _ in range(most - 1)]
     offers = [driver.command(ref, QueueOp.OFFER, [], encode_value("x")) for _ in range(most)]
     takes.append(driver.command(ref, QueueOp.TAKE, [], deferred=True))
@@ -442,14 +443,6 @@ def test_calls_that_do_not_wait_take_no_room_of_those_that_do() -> None:
 def test_the_limits_leave_room_for_the_withdrawal_of_all_calls_that_may_wait() -> None:
     settings = SessionSettings()
     assert settings.deferred_max + ATTENDED_PER_SLOT_MAX + 2 * settings.window < ANSWERS_STORED_MAX
-
-
-def test_below_level_12_too_many_waiting_calls_are_refused_with_the_remedy() -> None:
-    driver = Driver(of_level_11(), settings=SessionSettings(former_deferred_max=2))
-    ref = Reference("", "q", Queue.TYPE, 0, None)
-    takes = [driver.command(ref, QueueOp.TAKE, [], deferred=True) for _ in range(3)]
-    driver.run(lambda: takes[-1].done)
-    assert "`quorate cluster upgrade`" in str(takes[-1].error)
 
 
 def test_each_thing_has_a_limit_of_its_own_for_the_calls_that_wait() -> None:
@@ -530,6 +523,33 @@ def test_a_node_without_a_common_version_is_an_error_that_names_both_ranges(
     driver.core.on_received(driver.now_ms, connection, encode_welcome(welcome))
     assert driver.core.poll(driver.now_ms).close == [connection]
     assert str(call.error) == f"{address} cannot serve this client: {text}"
+
+
+def test_a_cluster_below_the_lowest_level_gets_no_request_and_calls_name_the_remedy() -> None:
+    cluster = ModelCluster()
+    cluster.level = LEVEL_MIN - 1
+    cluster.operation = lambda *_: pytest.fail("the client has sent a request")
+    driver = Driver(cluster)
+    calls = [driver.command(counter("c"), CounterOp.ADD, [1]), driver.core.node_requests.status(False)]
+    driver.run(lambda: all(call.done for call in calls))
+    for call in calls:
+        assert isinstance(call.error, UpgradeNeeded) and not call.sends
+        assert f"level {LEVEL_MIN - 1}" in str(call.error) and "`quorate cluster upgrade`" in str(call.error)
+    assert not driver.core.is_connected and driver.core.shard_map is None
+    cluster.level = LEVEL_MIN
+    del cluster.operation
+    driver.run(lambda: driver.core.is_connected)
+    driver.wait(driver.command(counter("c"), CounterOp.ADD, [1]))
+    assert number(driver, counter("c")) == 1
+
+
+def test_a_node_that_has_not_applied_an_upgrade_yet_serves_a_client_that_knows_of_it() -> None:
+    cluster = ModelCluster()
+    driver = Driver(cluster)
+    driver.wait(driver.command(counter("c"), CounterOp.ADD, [1]))
+    cluster.level = LEVEL_MIN - 1
+    driver.cut()
+    assert number(driver, counter("c")) == 1
 
 
 def test_a_client_works_at_nodes_that_also_speak_later_versions() -> None:

@@ -251,6 +251,14 @@ async def test_a_client_without_a_common_version_gets_both_ranges_and_what_to_up
         assert await client.refusal() == ("version", text)
 
 
+async def test_a_client_that_follows_slots_without_joining_is_told_to_upgrade(serving: Serving) -> None:
+    async with serving() as rig:
+        client = await rig.client()
+        await client.stream.send_all(encode_hello("older", Capabilities(2, 2, ("moves", "traces"))))
+        code, text = await client.refusal()
+        assert code == "version" and text.endswith("upgrade the client to release 1.3 or later")
+
+
 async def test_frames_reach_the_engine_in_order_even_together_with_the_hello(serving: Serving) -> None:
     async with serving() as rig:
         client = await rig.client()

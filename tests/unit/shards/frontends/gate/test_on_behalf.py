@@ -6,7 +6,7 @@ import trio.testing
 
 from quorate import Tls
 from quorate.ops.nodes.dev import create_certificates
-from quorate.router.links.link import LinkLost, SocketLink
+from quorate.router.links.link import SocketLink
 from quorate.router.links.network import SYSTEM
 from quorate.router.links.tlslink import accept_secured
 from quorate.router.tls.certificates import Credentials
@@ -30,8 +30,7 @@ def test_only_a_node_can_connect_on_behalf_of_a_user(seen):
     assert caller_from_hello(USER, hello, is_from_node=True) == (Caller("far", "bob", via="near"), text)
 
 
-@pytest.mark.parametrize("narrows", [False, True])
-async def test_a_client_sees_the_welcome_only_of_a_node_that_narrows_its_rights(tmp_path, narrows):
+async def test_the_greeting_names_the_caller_and_the_client_gets_the_whole_welcome(tmp_path):
     ca = create_certificates(tmp_path, ["n1"]).ca
     credentials = Credentials(Tls(ca, *tmp_path.rglob("n1.crt"), *tmp_path.rglob("n1.key")))
     welcome, greetings = encode_welcome(Welcome(VERSION, bytes(16), 2, b"b" * 16, 1)), []
@@ -48,13 +47,9 @@ async def test_a_client_sees_the_welcome_only_of_a_node_that_narrows_its_rights(
         listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
         nursery.start_soon(trio.serve_listeners, answer, listeners)
         address = f"127.0.0.1:{listeners[0].socket.getsockname()[1]}"
-        link = await dial_for(FAR, "secret", address, credentials, lambda one: narrows and one.node_id == 2)
+        link = await dial_for(FAR, "secret", address, credentials)
         link.send(encode_hello("client"))
-        if narrows:
-            assert await link.receive() == welcome
-        else:
-            with pytest.raises(LinkLost, match="upgrade all nodes"):
-                await link.receive()
+        assert await link.receive() == welcome
         link.close()
         nursery.cancel_scope.cancel()
     assert caller_from_hello(NODE, greetings[0], is_from_node=False) == (FAR._replace(via="near"), "")
