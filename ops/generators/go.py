@@ -10,6 +10,7 @@ from typing import Final
 from quorate.ops.generators import grpc_rules as rules
 from quorate.ops.generators.specification import Dependencies, format_comment
 from quorate.router.languages.schema import (
+    API_VERSION_MIN,
     SCHEMA_FILE,
     Field,
     Message,
@@ -51,7 +52,7 @@ def files(schema: Schema) -> dict[Path, str]:
         FOLDER / f"{name}_generated.go": "\n".join([HEAD, f"import {imports}\n", *parts])
         for name, imports, parts in (
             ("handles", '(\n\t"context"\n\t"iter"\n\t"time"\n)', writer.services()),
-            ("messages", '"time"', writer.messages()),
+            ("messages", '"time"', [f"const apiVersionMin = {API_VERSION_MIN}\n", *writer.messages()]),
             ("options", '"time"', writer.options()),
         )
     }

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from quorate.router.languages.schema import Field, Message, Method, Schema, Service
+from quorate.router.languages.schema import API_VERSION_MIN, Field, Message, Method, Schema, Service
 
 OMITTED_METHODS: Final = {
     "compute": "it takes a function, so each client has its own",
@@ -253,7 +253,7 @@ DOC_OVERRIDES: Final = {
     "Client.transact": (
         "Makes up to 64 calls at one moment, all of them or none, and returns the result of each. Without "
         "`across_groups`, all primitives have the same key `together`, or all steps use one primitive without"
-        " partitions. With it, steps may use any primitives of one namespace, from feature level 14 on. No "
+        " partitions. With it, steps may use any primitives of one namespace. No "
         "step may wait for other clients. Each step sees what the earlier ones changed.\n\nFails with "
         "NotApplied if a step fails, or if its condition does not hold."
     ),
@@ -482,14 +482,11 @@ MESSAGES: Final = (
                 "int",
                 doc=(
                     "Some request fields name the `api_version` that they need. A service with a lower one "
-                    "ignores them and still runs the call, so check this first. It is 0 up to release 0.9.0."
+                    "ignores them and still runs the call, so check this first. All other fields need "
+                    f"{API_VERSION_MIN}, the version of release 1.3."
                 ),
             ),
-            Field(
-                "is_movable",
-                "bool",
-                doc="Any node can take the session over. That needs a `secret`, and feature level 16.",
-            ),
+            Field("is_movable", "bool", doc="Any node can take the session over. That needs a `secret`."),
             Field(
                 "is_leaving",
                 "bool",

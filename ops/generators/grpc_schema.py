@@ -68,9 +68,10 @@ def files() -> dict[Path, str]:
     """Returns the text of each file that is generated from the schema, by path."""
     schema = SchemaReader().read()
     committed = load()
-    specification.number_fields(schema, committed)
-    specification.mark_new_fields(schema, committed)
-    return specification.files(schema) | go.files(schema) | java.files(schema)
+    served = specification.with_retired_methods(schema, committed)
+    specification.number_fields(served, committed)
+    specification.mark_new_fields(served, committed)
+    return specification.files(served) | go.files(schema) | java.files(schema)
 
 
 def to_api_comment(text: str) -> str:

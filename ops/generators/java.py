@@ -14,6 +14,7 @@ from quorate.ops.generators import grpc_rules as rules
 from quorate.ops.generators.specification import Dependencies, format_comment
 from quorate.primitives.handles.marks import ALONE, READ, WRITE, get_request_kind
 from quorate.router.languages.schema import (
+    API_VERSION_MIN,
     SCHEMA_FILE,
     Field,
     Message,
@@ -50,9 +51,6 @@ SCALARS: Final = {
     "held": ("Held", "Codec.HELD"),
 }
 """Maps each scalar type of the API to its Java type and its codec."""
-LATE_COMPONENT_DEFAULTS: Final = {"TaskInfo": '""'}
-"""Maps each Java record that gained a component after its first release to the default value of that new,
-last component."""
 UNBOXED: Final = {"Boolean": "boolean", "Long": "long", "Void": "void"}
 RESERVED: Final = {"new": "updated", "wait": "await", "default": "fallback"}
 NEIGHBOUR_READS: Final = frozenset({"ceiling", "floor", "higher", "lower"})
@@ -539,19 +537,7 @@ class _Writer:
         ]
         factories = self.factories(message) if message.name in self.dependencies.sent else ()
         doc = self.javadoc(message.doc or f"The message `{message.name}`.", tags)
-        return doc + _format_block(
-            f"public record {record_type}({components}\n)", *self.legacy_constructor(message), *factories
-        )
-
-    def legacy_constructor(self, message: Message) -> Iterator[str]:
-        """If the record is in ``LATE_COMPONENT_DEFAULTS``, yields a backward-compatible constructor, which
-        omits the record's last component."""
-        if message.name in LATE_COMPONENT_DEFAULTS:
-            *fields, added = message.fields
-            parameters = _join(f"{self.field_type(one)} {_java_name(one.name)}" for one in fields)
-            values = _join([*(_java_name(one.name) for one in fields), LATE_COMPONENT_DEFAULTS[message.name]])
-            doc = self.javadoc(f"Makes one without `{added.name}`.")
-            yield doc + _format_block(f"public {message.name}({parameters})", f"this({values});")
+        return doc + _format_block(f"public record {record_type}({components}\n)", *factories)
 
     def factories(self, message: Message) -> Iterator[str]:
         fields, record_type = message.fields, self.type(message.name)
@@ -642,6 +628,7 @@ class _Writer:
         ) + _format_block(
             "final class Wire",
             "".join(f"static final int {key} = {one.number};\n" for key, one in numbers.items()),
+            f"static final int API_VERSION_MIN = {API_VERSION_MIN};",
             f'static final String LOG_INFO = "{info_path}";',
             _format_block(
                 "static QuorateException error(String kind, String message, Retry retry)",

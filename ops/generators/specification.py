@@ -10,11 +10,13 @@ from pathlib import Path
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from quorate.ops.generators.grpc_rules import INFORMATIONAL_FIELDS, SESSION_MOVE_FIELDS
 from quorate.ops.generators.model import Unsupported
 from quorate.router.languages.schema import (
     PACKAGE,
+    RETIRED_METHODS,
     SCALARS,
     SCHEMA_FILE,
     Field,
@@ -49,6 +51,22 @@ _METHOD_KIND_DOCS: Final = {
 _UNITS: Final = {"key": "CBOR: a text, bytes or an integer.", "value": "CBOR.", "seconds": "In seconds."}
 _DOC_KEYS: Final = ("doc", "error_docs")
 _LABELS: Final = {"one": "", "optional": "optional ", "list": "repeated ", "dict": "repeated "}
+
+
+def with_retired_methods(schema: Schema, committed: Schema) -> Schema:
+    """Returns a schema that shares all messages with ``schema``, and also has the ``RETIRED_METHODS`` as they
+    are in ``committed``."""
+    services, messages = {service.name: service for service in schema.services}, dict(schema.messages)
+    for service in committed.services:
+        for method in service.methods:
+            if successor := RETIRED_METHODS.get(f"{service.name}.{method.name}"):
+                retired = replace(
+                    method, doc=f"The same as `{to_pascal_case(successor)}`. Call that instead."
+                )
+                current = services[service.name]
+                services[service.name] = replace(current, methods=[*current.methods, retired])
+                messages |= {name: committed.messages[name] for name in (method.request, method.response)}
+    return replace(schema, services=list(services.values()), messages=messages)
 
 
 def number_fields(schema: Schema, committed: Schema) -> None:

@@ -9,6 +9,11 @@ import msgspec
 
 PACKAGE: Final = "quorate.v1"
 SCHEMA_FILE: Final = Path(__file__).with_name("schema.generated.json")
+API_VERSION_MIN: Final = 4
+"""The API version of release 1.3. The Go and Java clients refuse a service with a lower one."""
+RETIRED_METHODS: Final = {"Semaphore.resize": "configure"}
+"""Maps each method that only the gRPC API still has to the Python method that serves it. Generated gRPC
+clients may call these methods, so they stay in ``quorate.v1``."""
 SCALARS: Final = {
     "bool": "bool",
     "int": "int64",
@@ -42,7 +47,7 @@ class Field(msgspec.Struct, omit_defaults=True):
     doc: str = ""
     since: int = 0
     """The API version that added this field to an existing request. An older service would silently ignore
-    the field."""
+    the field. It is 0 if every service that clients accept knows the field."""
 
 
 class Message(msgspec.Struct, omit_defaults=True):
@@ -103,7 +108,9 @@ class Schema(msgspec.Struct, omit_defaults=True):
     def api_version(self) -> int:
         """Returns the API version that a service reports, so that clients know which request fields it
         understands."""
-        return max(field.since for message in self.messages.values() for field in message.fields)
+        return max(
+            API_VERSION_MIN, *(one.since for message in self.messages.values() for one in message.fields)
+        )
 
 
 def to_pascal_case(name: str) -> str:

@@ -1,4 +1,5 @@
-"""Programs for the Go and Java clients of e0cc8e42 work with today's service and today's clients."""
+"""The Go and Java clients of release 1.3 work with today's nodes and proxy, and the reverse. Today's clients
+read the values that the first ones have stored."""
 
 from __future__ import annotations
 
@@ -10,7 +11,7 @@ from pathlib import Path
 import pytest
 
 import quorate.testing
-from tests.compat.former_clients import take_clients_of, take_former_clients
+from tests.compat.former_clients import a_service_of, take_clients_of, take_former_clients
 from tests.helpers.devprocess import ROOT, environment
 from tests.helpers.waiting import GUARD_S
 from tests.languages.histories.programs import launcher, needs_go
@@ -18,13 +19,17 @@ from tests.languages.jvm import class_path, java, needs_java
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("languages")]
 PROGRAMS = Path(__file__).with_name("clients")
+REMOVED = re.compile(
+    r"Semaphore.* [Rr]esize\(| [Ee]arlierForms\b|quorate\.TaskInfo: +public quorate\.TaskInfo\("
+)
+"""The declarations whose removal the changelog announces."""
 
 
 @pytest.fixture(scope="module")
 def clients():
     return {
         "older": take_former_clients(),
-        "1.2": take_clients_of("1.2"),
+        "1.3": take_clients_of("1.3"),
         "today": ROOT / "router" / "languages",
     }
 
@@ -71,9 +76,16 @@ def failed_checks(request, builds, cluster, tmp_path):
     return run
 
 
-@pytest.mark.parametrize("age", ["older", "1.2", "today"])
+@pytest.mark.parametrize("age", ["older", "1.3", "today"])
 def test_an_older_program_works_with_each_client(failed_checks, age):
     assert not (failed := failed_checks(age, "tour")), "\n".join(failed)
+
+
+@pytest.mark.parametrize("service", ["proxy", "node"])
+def test_todays_client_works_with_release_1_3(builds, service, tmp_path):
+    with a_service_of("1.3", service, tmp_path) as env:
+        command = [*builds["today"], "tour", "tour"]
+        assert subprocess.check_output(command, env=env, text=True, timeout=2 * GUARD_S) == "done\n"
 
 
 def test_values_of_the_older_client_read_and_compare_as_equal(failed_checks):
@@ -104,9 +116,10 @@ def java_declarations(client):
         yield from (f"{name}:{line}" for line in members.replace(" synchronized ", " ").splitlines())
 
 
-@pytest.mark.parametrize("previous", ["older", "1.2"])
-def test_every_public_declaration_of_the_older_client_is_unchanged(language, clients, previous):
+def test_every_public_declaration_of_release_1_3_is_unchanged_unless_it_is_listed(language, clients):
     declarations = {"go": go_declarations, "java": java_declarations}[language]
-    older, today = (set(declarations(clients[age] / language)) for age in (previous, "today"))
+    older, today = (set(declarations(clients[age] / language)) for age in ("1.3", "today"))
     assert len(older) > 1000, "the tool prints another format; adapt this file to it"
-    assert not (missing := older - today), "\n".join(sorted(missing))
+    assert not (missing := {one for one in older - today if not REMOVED.search(one)}), "\n".join(
+        sorted(missing)
+    )

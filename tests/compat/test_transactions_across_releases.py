@@ -1,4 +1,4 @@
-"""Transactions of release 1.2 that are in progress survive a rolling upgrade and the new level."""
+"""Transactions of release 1.3 that are in progress survive a rolling upgrade and the new level."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from contextlib import ExitStack
 
 import pytest
 
-import quorate
 from quorate import blocking, step
+from tests.compat.former_clients import take_release
 from tests.compat.upgrading import change, upgrade
 from tests.helpers.devprocess import CODE, environment
 from tests.helpers.nodeprocess import a_cluster
@@ -42,10 +42,11 @@ asyncio.run(main(sys.argv[1]))
 """
 
 
-def test_transfers_of_a_client_of_1_2_stay_whole(release_1_2, tmp_path):
+def test_transfers_of_a_client_of_1_3_stay_whole(tmp_path):
+    release_1_3 = take_release("1.3")
     with a_cluster(tmp_path, groups=3) as cluster, ExitStack() as stack:
         for name in cluster.names:
-            cluster.start(name, code=release_1_2)
+            cluster.start(name, code=release_1_3)
         cluster.wait_until_ready(*cluster.names)
         url = cluster.url(*cluster.names)
         client = stack.enter_context(blocking.connect(url, call_timeout=GUARD_S))
@@ -54,7 +55,7 @@ def test_transfers_of_a_client_of_1_2_stay_whole(release_1_2, tmp_path):
         client.value("fee").set(3)
         client.sorted_map("hours").put(1, 1)
         command = [sys.executable, "-P", "-c", CLERKS, url]
-        clerks = subprocess.Popen(command, env=environment(PYTHONPATH=str(release_1_2)))
+        clerks = subprocess.Popen(command, env=environment(PYTHONPATH=str(release_1_3)))
         stack.callback(clerks.wait, GUARD_S)
         stack.callback(clerks.kill)
 
@@ -69,11 +70,10 @@ def test_transfers_of_a_client_of_1_2_stay_whole(release_1_2, tmp_path):
 
         for name in cluster.names:
             check()
-            with pytest.raises(quorate.UpgradeNeeded):
-                client.atomically(read_anew)
+            assert client.atomically(read_anew) == ([(1, 1)], 0)
             change(cluster, name, CODE)
         check()
-        clerks.send_signal(signal.SIGSTOP)  # Its reservations of level 15 now meet level 16.
+        clerks.send_signal(signal.SIGSTOP)  # Its reservations of level 16 now meet the next level.
         wait_until(lambda: upgrade(cluster)[0] == 0)
         clerks.send_signal(signal.SIGCONT)
         check()

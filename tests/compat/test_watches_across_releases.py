@@ -1,4 +1,4 @@
-"""Clients of release 1.2 and of this one watch through a rolling upgrade."""
+"""Clients of release 1.3 and of this one watch through a rolling upgrade."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from contextlib import ExitStack
 
 import pytest
 
+from tests.compat.former_clients import take_release
 from tests.compat.upgrading import change, upgrade
 from tests.helpers.devprocess import CODE, environment
 from tests.helpers.nodeprocess import a_cluster
@@ -34,13 +35,14 @@ asyncio.run(main(*sys.argv[1:]))
 
 
 @pytest.mark.parametrize("ordering", ["raft", "nopaxos"])
-def test_each_change_arrives_once_and_in_order(ordering, release_1_2, tmp_path):
+def test_each_change_arrives_once_and_in_order(ordering, tmp_path):
+    release_1_3 = take_release("1.3")
     with a_cluster(tmp_path, groups=2) as cluster, ExitStack() as stack:
         for name in cluster.names:
-            cluster.start(name, code=release_1_2, more=["--ordering", ordering])
+            cluster.start(name, code=release_1_3, more=["--ordering", ordering])
         cluster.wait_until_ready(*cluster.names)
         outputs = {}
-        for own, code in (("old", release_1_2), ("new", CODE)):
+        for own, code in (("old", release_1_3), ("new", CODE)):
             output = stack.enter_context((tmp_path / own).open("w"))
             command = [sys.executable, "-P", "-c", WATCHER, cluster.url(*cluster.names), own]
             watcher = subprocess.Popen(command, env=environment(PYTHONPATH=str(code)), stdout=output)

@@ -83,7 +83,7 @@ def test_the_service_understands_every_method(start):
     wanted = {
         f"{one.name}.{to_pascal_case(it.name)}".lower() for one in load().services for it in one.methods
     }
-    assert wanted - set(outcomes) == {"session.open", "session.batch", "client.transact"}
+    assert wanted - set(outcomes) == {"session.open", "session.batch", "client.transact", "semaphore.resize"}
     failed = {name: how for name, how in outcomes.items() if how.split()[0] not in ("ok", "TimedOut")}
     assert set(failed) <= {f"machine.{name}" for name in ("ask", "call", "drop", "retry", "upgrade")}, str(
         failed

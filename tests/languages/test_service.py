@@ -188,6 +188,15 @@ def test_a_transaction_takes_effect_as_a_whole_with_its_grants(api, python):
     assert (shop.counter("stock").get(), shop.work_queue("jobs").stats().completed) == (7, 1)
 
 
+def test_the_retired_method_resize_sets_the_permits_alone_and_as_a_step(api, python):
+    pool = {"name": "pool", "permits": 1}
+    for permits in (2, 3):
+        api.call("Semaphore.Resize", pool, permits=permits)
+        assert python.semaphore("pool").available() == permits
+    api.call("Client.Transact", {}, steps=[packed("Semaphore.Resize", target=pool, permits=4)])
+    assert python.semaphore("pool", permits=4).available() == 4
+
+
 def test_a_transaction_across_groups_takes_checks_and_ends_grants(api, python):
     def transact(*steps, across_groups=True):
         return api.call("Client.Transact", {}, steps=steps, across_groups=across_groups)

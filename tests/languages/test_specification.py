@@ -14,9 +14,9 @@ import quorate.blocking
 from quorate.ops.generators.model import Unsupported
 from quorate.ops.generators.specification import mark_new_fields, number_fields
 from quorate.primitives.registry import TYPES
-from quorate.router.languages.schema import SCHEMA_FILE, Field, Schema, load
+from quorate.router.languages.schema import API_VERSION_MIN, SCHEMA_FILE, Field, Schema, load
 from quorate.shards.frontends.api.messages import build_file_descriptor
-from tests.compat.former import take_former_release
+from tests.compat.former import VERSIONS, take_former_release
 from tests.etcd.installing import INSTALLED
 from tests.helpers.devprocess import ROOT, environment
 from tests.helpers.waiting import GUARD_S
@@ -58,13 +58,16 @@ def test_a_new_field_changes_no_number_and_a_lost_one_is_refused():
         number_fields(schema, load())
 
 
-def test_each_option_that_release_0_9_lacks_needs_a_later_api_version(tmp_path):
-    file = take_former_release(tmp_path, "2cee5d30") / SCHEMA_FILE.relative_to(SCHEMA_FILE.parents[2])
-    expected = load()
-    mark_new_fields(expected, msgspec.json.decode(file.read_bytes(), type=Schema))
+def test_the_api_has_all_methods_and_numbers_of_release_1_3_and_each_later_option_needs_a_version(tmp_path):
+    file = take_former_release(tmp_path, VERSIONS["1.3"]) / SCHEMA_FILE.relative_to(SCHEMA_FILE.parents[2])
+    released, expected = msgspec.json.decode(file.read_bytes(), type=Schema), load()
+    assert released.api_version() == API_VERSION_MIN
+    number_fields(expected, released)
+    mark_new_fields(expected, released)
     for name, message in load().messages.items():
         for field, marked in zip(message.fields, expected.messages[name].fields, strict=True):
-            assert field.since >= marked.since, (name, field.name)
+            assert marked.since <= max(field.since, API_VERSION_MIN), (name, field.name)
+            assert field.number == marked.number, (name, field.name)
 
 
 def test_a_new_option_raises_the_api_version_and_earlier_ones_keep_theirs():

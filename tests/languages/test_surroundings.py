@@ -132,11 +132,6 @@ def test_java_s_calls_end_whatever_the_program_s_threads_do(cluster, scenario):
 
 
 @needs_java
-def test_java_can_write_a_set_as_earlier_clients_did(cluster):
-    assert not run(in_java(), "earlier", cluster.nodes[0].grpc_address)
-
-
-@needs_java
 def test_java_holds_writes_back_that_would_not_fit_into_its_direct_memory(cluster):
     (command, *rest), node = in_java(), cluster.nodes[0]
     with subprocess.Popen(

@@ -171,7 +171,7 @@ var errNoResult = failure(ErrNotApplied, RetryNever, "the step has no result: se
 func newStep[T any](h *handle, m *method, options []Option, get func(field, *T)) *Step[T] {
 	s := &Step[T]{request: request{link: h.link, lease: h.lease, method: m}, get: get}
 	s.data, s.err, s.outcome.err = make([]byte, 0, len(h.target)+64), h.openErr, errNoResult
-	s.earlierForms = m.byBytes || h.link != nil && h.link.EarlierForms
+	s.earlierForms = m.byBytes
 	if m.compares != nil {
 		s.types = map[string]reflect.Type{}
 	}
@@ -341,9 +341,6 @@ func (h *Client) Transact(ctx context.Context, steps ...AnyStep) error {
 
 // TransactAcrossGroups is like [Client.Transact], for any primitives of one namespace. A step on a primitive
 // with partitions names one key. It takes a round trip for each slot, and one more.
-//
-// If the proxy or node is too old, or the cluster is below feature level 14, it fails with
-// [ErrUpgradeNeeded] before any step takes effect.
 func (h *Client) TransactAcrossGroups(ctx context.Context, steps ...AnyStep) error {
 	return h.transact(ctx, steps, Option{"AcrossGroups", true})
 }

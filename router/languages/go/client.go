@@ -18,8 +18,7 @@
 // gracefully, only a group's send and a round's leave can fail. After any other failure, a write that was in
 // flight fails with [ErrOutcomeUnknown].
 //
-// A move needs feature level 16, and must succeed before the grants expire. Otherwise they are lost, and the
-// client opens a new session.
+// A move must succeed before the grants expire. Otherwise they are lost, and the client opens a new session.
 //
 // A direct client leaves a silent node if another one is healthy: after 2 s, or a tenth of the session
 // timeout if that is longer.
@@ -119,9 +118,6 @@ type Config struct {
 	// The TLS settings for a quorates+grpc URL. Default: the URL's ca, cert and key, or QUORATE_TLS_CA, _CERT
 	// and _KEY.
 	TLS *tls.Config
-	// Writes UUIDs, decimals, durations and sets in Go's own forms: bytes, nanoseconds and maps. Set it while
-	// programs with a client of release 0.1.0 read these values, since they know no other forms.
-	EarlierForms bool
 }
 
 // State describes a client's link to the cluster.

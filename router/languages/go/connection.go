@@ -3,6 +3,7 @@ package quorate
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"sync/atomic"
@@ -79,7 +80,8 @@ func openStream(
 	return stream, nil
 }
 
-// open sends the session's first ping, and returns the first promise.
+// open sends the session's first ping, and returns the first promise. It refuses a service that is too old,
+// since that would silently ignore options.
 func (c *connection) open(s *session) (promise, error) {
 	var messages [][]byte
 	var err error
@@ -95,6 +97,10 @@ func (c *connection) open(s *session) (promise, error) {
 	}
 	first, err := c.nextPromise()
 	c.id, c.openedAt = first.session, time.Now()
+	if err == nil && first.apiVersion < apiVersionMin {
+		return first, failure(ErrUpgradeNeeded, RetrySafe, fmt.Sprintf("the proxy or node at %s is too old for "+
+			"this client: upgrade it to release 1.3 or later", c.endpoint), nil)
+	}
 	return first, err
 }
 

@@ -78,9 +78,9 @@ var methodClient_DeleteNamespace = method{path: "/quorate.v1.ClientService/Delet
 // up its hold when it releases its grant, and at the latest when its lease has no time left. If the deleting
 // caller has acquired the primitive itself, the deletion releases that hold, even if the caller has passed
 // the grant on. Waiting calls keep waiting, but their order may change. They create the primitive again with
-// its initial settings, so a semaphore loses the effect of a Resize.
+// its initial settings, so it loses the effect of Configure.
 //
-// Until the holders of a lock, semaphore or election have released it, TryAcquire returns nothing, Resize
+// Until the holders of a lock, semaphore or election have released it, TryAcquire returns nothing, Configure
 // fails with [ErrOverloaded], and calls with other settings or of another type wait. Until the holders of a
 // map or group have released their holds, no key can be locked, no member can join, and writes to a
 // partitioned map may wait. The name of a work queue, barrier or key space is free at once.
@@ -93,7 +93,7 @@ func (h *Client) DeleteNamespace(ctx context.Context, namespace string) (int64, 
 	return s.run(ctx)
 }
 
-var methodClient_Transact = method{path: "/quorate.v1.ClientService/Transact", takes: true, holds: true, options: []parameter{{"AcrossGroups", 3, "bool"}}, since: map[string]int64{"AcrossGroups": 2}}
+var methodClient_Transact = method{path: "/quorate.v1.ClientService/Transact", takes: true, holds: true, options: []parameter{{"AcrossGroups", 3, "bool"}}}
 
 // Locks: several locks, acquired all or none.
 //
@@ -304,7 +304,7 @@ func (h Map[K, V]) Check(ctx context.Context, key K, revision int64) (bool, erro
 	return h.Step().Check(key, revision).run(ctx)
 }
 
-var methodMap_Put = method{path: "/quorate.v1.MapService/Put", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}, since: map[string]int64{"WithKeepLifetime": 1}}
+var methodMap_Put = method{path: "/quorate.v1.MapService/Put", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}}
 
 // Put is [Map.Put] as a step.
 func (h MapSteps[K, V]) Put(key K, value V, options ...Option) *Step[int64] {
@@ -322,7 +322,7 @@ func (h Map[K, V]) Put(ctx context.Context, key K, value V, options ...Option) (
 	return h.Step().Put(key, value, options...).run(ctx)
 }
 
-var methodMap_GetAndPut = method{path: "/quorate.v1.MapService/GetAndPut", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}, since: map[string]int64{"WithKeepLifetime": 1}}
+var methodMap_GetAndPut = method{path: "/quorate.v1.MapService/GetAndPut", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}}
 
 // GetAndPut is [Map.GetAndPut] as a step.
 func (h MapSteps[K, V]) GetAndPut(key K, value V, options ...Option) OptionalStep[Entry[V]] {
@@ -339,7 +339,7 @@ func (h Map[K, V]) GetAndPut(ctx context.Context, key K, value V, options ...Opt
 	return h.Step().GetAndPut(key, value, options...).find(ctx)
 }
 
-var methodMap_PutIfAbsent = method{path: "/quorate.v1.MapService/PutIfAbsent", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}, since: map[string]int64{"WithKeepLifetime": 1}}
+var methodMap_PutIfAbsent = method{path: "/quorate.v1.MapService/PutIfAbsent", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}}
 
 // PutIfAbsent is [Map.PutIfAbsent] as a step.
 func (h MapSteps[K, V]) PutIfAbsent(key K, value V, options ...Option) *Step[bool] {
@@ -357,7 +357,7 @@ func (h Map[K, V]) PutIfAbsent(ctx context.Context, key K, value V, options ...O
 	return h.Step().PutIfAbsent(key, value, options...).run(ctx)
 }
 
-var methodMap_Replace = method{path: "/quorate.v1.MapService/Replace", options: []parameter{{"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}, since: map[string]int64{"WithKeepLifetime": 1}}
+var methodMap_Replace = method{path: "/quorate.v1.MapService/Replace", options: []parameter{{"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}}
 
 // Replace is [Map.Replace] as a step.
 func (h MapSteps[K, V]) Replace(key K, value V, revision int64, options ...Option) *Step[bool] {
@@ -375,7 +375,7 @@ func (h Map[K, V]) Replace(ctx context.Context, key K, value V, revision int64, 
 	return h.Step().Replace(key, value, revision, options...).run(ctx)
 }
 
-var methodMap_CompareAndSet = method{path: "/quorate.v1.MapService/CompareAndSet", options: []parameter{{"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}, since: map[string]int64{"WithSession": 1, "WithKeepLifetime": 1}, compares: &comparison{&methodMap_Get, 0, 2, 3}}
+var methodMap_CompareAndSet = method{path: "/quorate.v1.MapService/CompareAndSet", options: []parameter{{"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}, compares: &comparison{&methodMap_Get, 0, 2, 3}}
 
 // CompareAndSet is [Map.CompareAndSet] as a step.
 func (h MapSteps[K, V]) CompareAndSet(key K, old V, new V, options ...Option) *Step[bool] {
@@ -467,7 +467,7 @@ func (h Map[K, V]) SetTTL(ctx context.Context, key K, ttl time.Duration) (bool, 
 	return h.Step().SetTTL(key, ttl).run(ctx)
 }
 
-var methodMap_Increment = method{path: "/quorate.v1.MapService/Increment", options: []parameter{{"WithN", 3, "int"}, {"WithCreate", 4, "bool"}, {"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}, since: map[string]int64{"WithTTL": 1, "WithSession": 1, "WithKeepLifetime": 1}}
+var methodMap_Increment = method{path: "/quorate.v1.MapService/Increment", options: []parameter{{"WithN", 3, "int"}, {"WithCreate", 4, "bool"}, {"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}}
 
 // Increment is [Map.Increment] as a step.
 func (h MapSteps[K, V]) Increment(key K, options ...Option) *Step[int64] {
@@ -494,7 +494,7 @@ func (h Map[K, V]) Increment(ctx context.Context, key K, options ...Option) (int
 	return h.Step().Increment(key, options...).run(ctx)
 }
 
-var methodMap_AddOnce = method{path: "/quorate.v1.MapService/AddOnce", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}, since: map[string]int64{"WithSession": 1, "WithKeepLifetime": 1}}
+var methodMap_AddOnce = method{path: "/quorate.v1.MapService/AddOnce", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}}
 
 // AddOnce is [Map.AddOnce] as a step.
 func (h MapSteps[K, V]) AddOnce(key K, member K, options ...Option) *Step[Added] {
@@ -598,7 +598,7 @@ func (h Map[K, V]) GetMany(ctx context.Context, keys []K, options ...Option) (ma
 	return h.Step().GetMany(keys, options...).run(ctx)
 }
 
-var methodMap_PutMany = method{path: "/quorate.v1.MapService/PutMany", splits: 2, options: []parameter{{"WithTTL", 3, "seconds"}, {"WithSession", 4, "bool"}, {"WithKeepLifetime", 5, "bool"}}, since: map[string]int64{"WithSession": 1, "WithKeepLifetime": 1}}
+var methodMap_PutMany = method{path: "/quorate.v1.MapService/PutMany", splits: 2, options: []parameter{{"WithTTL", 3, "seconds"}, {"WithSession", 4, "bool"}, {"WithKeepLifetime", 5, "bool"}}}
 
 // PutMany is [Map.PutMany] as a step.
 func (h MapSteps[K, V]) PutMany(items map[K]V, options ...Option) *Step[struct{}] {
@@ -2474,7 +2474,7 @@ func (h WorkQueue[V]) Step() WorkQueueSteps[V] {
 	return WorkQueueSteps[V]{h.handle}
 }
 
-var methodWorkQueue_Submit = method{path: "/quorate.v1.WorkQueueService/Submit", options: []parameter{{"WithPriority", 3, "int"}, {"WithDelay", 4, "seconds"}, {"WithTTL", 5, "seconds"}, {"WithKey", 6, "str"}}, since: map[string]int64{"WithKey": 4}}
+var methodWorkQueue_Submit = method{path: "/quorate.v1.WorkQueueService/Submit", options: []parameter{{"WithPriority", 3, "int"}, {"WithDelay", 4, "seconds"}, {"WithTTL", 5, "seconds"}, {"WithKey", 6, "str"}}}
 
 // Submit is [WorkQueue.Submit] as a step.
 func (h WorkQueueSteps[V]) Submit(value V, options ...Option) *Step[int64] {
@@ -2912,8 +2912,8 @@ func (h *Task[V]) ReleaseContext(ctx context.Context) (bool, error) {
 // Semaphore is a number of permits for all clients of the cluster, such as ten connections to a database.
 //
 // WithPermits sets the total number of permits if this call creates the semaphore; the default is 1. Other
-// handles must pass the same number, or omit WithPermits. Resize changes the number later. After that, a
-// handle may pass either the initial number or the current number.
+// handles must pass the same number, or omit WithPermits. Configure changes the number later. After that, a
+// handle may pass the initial number, the current number or a recent one.
 //
 // Each grant has a fencing token, permit.Token, higher than all earlier ones. Any task may hold several
 // grants, and permits can be released only through their grant.
@@ -2981,30 +2981,13 @@ func (h SemaphoreSteps) Configure(permits int64) *Step[struct{}] {
 	return s
 }
 
-// Configure changes the total number of permits, like Resize. It does not matter which number this handle was
-// opened with.
+// Configure changes the total number of permits. It does not matter which number this handle was opened with.
+// Held permits stay held, even if they exceed the new total. A waiting call that asks for more than the new
+// total fails with [ErrTooFewPermits] when its turn comes.
 //
 // Handles that were opened with the new number, or with a previous number, keep working.
 func (h Semaphore) Configure(ctx context.Context, permits int64) error {
 	return h.Step().Configure(permits).do(ctx)
-}
-
-var methodSemaphore_Resize = method{path: "/quorate.v1.SemaphoreService/Resize"}
-
-// Resize is [Semaphore.Resize] as a step.
-func (h SemaphoreSteps) Resize(permits int64) *Step[struct{}] {
-	s := newStep(&h.handle, &methodSemaphore_Resize, nil, getNothing)
-	putInt(&s.writer, 2, permits)
-	return s
-}
-
-// Resize sets the total number of permits. Held permits stay held, even if they exceed the new total. A
-// waiting call that asks for more than the new total fails with [ErrTooFewPermits] when its turn comes.
-//
-// Prefer Configure, because the cluster does not remember the numbers of this call. After the next Resize, a
-// program that opens the semaphore with this number of permits gets [ErrConfigMismatch].
-func (h Semaphore) Resize(ctx context.Context, permits int64) error {
-	return h.Step().Resize(permits).do(ctx)
 }
 
 var methodSemaphore_Available = method{path: "/quorate.v1.SemaphoreService/Available", reads: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
@@ -4802,7 +4785,7 @@ func (h SortedMap[K, V]) Check(ctx context.Context, key K, revision int64) (bool
 	return h.Step().Check(key, revision).run(ctx)
 }
 
-var methodSortedMap_Put = method{path: "/quorate.v1.SortedMapService/Put", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}, since: map[string]int64{"WithKeepLifetime": 1}}
+var methodSortedMap_Put = method{path: "/quorate.v1.SortedMapService/Put", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}}
 
 // Put is [SortedMap.Put] as a step.
 func (h SortedMapSteps[K, V]) Put(key K, value V, options ...Option) *Step[int64] {
@@ -4820,7 +4803,7 @@ func (h SortedMap[K, V]) Put(ctx context.Context, key K, value V, options ...Opt
 	return h.Step().Put(key, value, options...).run(ctx)
 }
 
-var methodSortedMap_GetAndPut = method{path: "/quorate.v1.SortedMapService/GetAndPut", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}, since: map[string]int64{"WithKeepLifetime": 1}}
+var methodSortedMap_GetAndPut = method{path: "/quorate.v1.SortedMapService/GetAndPut", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}}
 
 // GetAndPut is [SortedMap.GetAndPut] as a step.
 func (h SortedMapSteps[K, V]) GetAndPut(key K, value V, options ...Option) OptionalStep[Entry[V]] {
@@ -4837,7 +4820,7 @@ func (h SortedMap[K, V]) GetAndPut(ctx context.Context, key K, value V, options 
 	return h.Step().GetAndPut(key, value, options...).find(ctx)
 }
 
-var methodSortedMap_PutIfAbsent = method{path: "/quorate.v1.SortedMapService/PutIfAbsent", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}, since: map[string]int64{"WithKeepLifetime": 1}}
+var methodSortedMap_PutIfAbsent = method{path: "/quorate.v1.SortedMapService/PutIfAbsent", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}}
 
 // PutIfAbsent is [SortedMap.PutIfAbsent] as a step.
 func (h SortedMapSteps[K, V]) PutIfAbsent(key K, value V, options ...Option) *Step[bool] {
@@ -4855,7 +4838,7 @@ func (h SortedMap[K, V]) PutIfAbsent(ctx context.Context, key K, value V, option
 	return h.Step().PutIfAbsent(key, value, options...).run(ctx)
 }
 
-var methodSortedMap_Replace = method{path: "/quorate.v1.SortedMapService/Replace", options: []parameter{{"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}, since: map[string]int64{"WithKeepLifetime": 1}}
+var methodSortedMap_Replace = method{path: "/quorate.v1.SortedMapService/Replace", options: []parameter{{"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}}
 
 // Replace is [SortedMap.Replace] as a step.
 func (h SortedMapSteps[K, V]) Replace(key K, value V, revision int64, options ...Option) *Step[bool] {
@@ -4873,7 +4856,7 @@ func (h SortedMap[K, V]) Replace(ctx context.Context, key K, value V, revision i
 	return h.Step().Replace(key, value, revision, options...).run(ctx)
 }
 
-var methodSortedMap_CompareAndSet = method{path: "/quorate.v1.SortedMapService/CompareAndSet", options: []parameter{{"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}, since: map[string]int64{"WithSession": 1, "WithKeepLifetime": 1}, compares: &comparison{&methodSortedMap_Get, 0, 2, 3}}
+var methodSortedMap_CompareAndSet = method{path: "/quorate.v1.SortedMapService/CompareAndSet", options: []parameter{{"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}, compares: &comparison{&methodSortedMap_Get, 0, 2, 3}}
 
 // CompareAndSet is [SortedMap.CompareAndSet] as a step.
 func (h SortedMapSteps[K, V]) CompareAndSet(key K, old V, new V, options ...Option) *Step[bool] {
@@ -4965,7 +4948,7 @@ func (h SortedMap[K, V]) SetTTL(ctx context.Context, key K, ttl time.Duration) (
 	return h.Step().SetTTL(key, ttl).run(ctx)
 }
 
-var methodSortedMap_Increment = method{path: "/quorate.v1.SortedMapService/Increment", options: []parameter{{"WithN", 3, "int"}, {"WithCreate", 4, "bool"}, {"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}, since: map[string]int64{"WithTTL": 1, "WithSession": 1, "WithKeepLifetime": 1}}
+var methodSortedMap_Increment = method{path: "/quorate.v1.SortedMapService/Increment", options: []parameter{{"WithN", 3, "int"}, {"WithCreate", 4, "bool"}, {"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}}
 
 // Increment is [SortedMap.Increment] as a step.
 func (h SortedMapSteps[K, V]) Increment(key K, options ...Option) *Step[int64] {
@@ -4992,7 +4975,7 @@ func (h SortedMap[K, V]) Increment(ctx context.Context, key K, options ...Option
 	return h.Step().Increment(key, options...).run(ctx)
 }
 
-var methodSortedMap_AddOnce = method{path: "/quorate.v1.SortedMapService/AddOnce", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}, since: map[string]int64{"WithSession": 1, "WithKeepLifetime": 1}}
+var methodSortedMap_AddOnce = method{path: "/quorate.v1.SortedMapService/AddOnce", options: []parameter{{"WithTTL", 4, "seconds"}, {"WithSession", 5, "bool"}, {"WithKeepLifetime", 6, "bool"}}}
 
 // AddOnce is [SortedMap.AddOnce] as a step.
 func (h SortedMapSteps[K, V]) AddOnce(key K, member K, options ...Option) *Step[Added] {
@@ -5096,7 +5079,7 @@ func (h SortedMap[K, V]) GetMany(ctx context.Context, keys []K, options ...Optio
 	return h.Step().GetMany(keys, options...).run(ctx)
 }
 
-var methodSortedMap_PutMany = method{path: "/quorate.v1.SortedMapService/PutMany", splits: 2, options: []parameter{{"WithTTL", 3, "seconds"}, {"WithSession", 4, "bool"}, {"WithKeepLifetime", 5, "bool"}}, since: map[string]int64{"WithSession": 1, "WithKeepLifetime": 1}}
+var methodSortedMap_PutMany = method{path: "/quorate.v1.SortedMapService/PutMany", splits: 2, options: []parameter{{"WithTTL", 3, "seconds"}, {"WithSession", 4, "bool"}, {"WithKeepLifetime", 5, "bool"}}}
 
 // PutMany is [SortedMap.PutMany] as a step.
 func (h SortedMapSteps[K, V]) PutMany(items map[K]V, options ...Option) *Step[struct{}] {
@@ -6573,7 +6556,7 @@ func (h Machine[K, V]) Call(ctx context.Context, command string, arguments []V) 
 	return h.Step().Call(command, arguments).run(ctx)
 }
 
-var methodMachine_Ask = method{path: "/quorate.v1.MachineService/Ask", reads: true, options: []parameter{{"WithRead", 4, "ReadLevel"}, {"WithAutoUpgrade", 5, "bool"}}, since: map[string]int64{"WithAutoUpgrade": 3}}
+var methodMachine_Ask = method{path: "/quorate.v1.MachineService/Ask", reads: true, options: []parameter{{"WithRead", 4, "ReadLevel"}, {"WithAutoUpgrade", 5, "bool"}}}
 
 // Ask is [Machine.Ask] as a step.
 func (h MachineSteps[K, V]) Ask(query string, arguments []V, options ...Option) *Step[V] {
@@ -6584,12 +6567,8 @@ func (h MachineSteps[K, V]) Ask(query string, arguments []V, options ...Option) 
 }
 
 // Ask returns the result of the query with this name, or nothing if the machine does not exist. Fails with
-// [ErrUpgradeNeeded] if the machine runs an older version than WithKind, and WithKind is declared with
-// version=. With WithAutoUpgrade, the call upgrades the machine instead of raising, which needs the right to
-// write.
-//
-// A query may answer from an older version's rows if WithKind lacks version=, or if it is the first class
-// with that keyword and the node does not have it yet. So deploy the nodes before the clients.
+// [ErrUpgradeNeeded] if the machine runs an older version than WithKind. With WithAutoUpgrade, the call
+// upgrades the machine instead of raising, which needs the right to write.
 //
 // Options: [WithRead], [WithAutoUpgrade].
 func (h Machine[K, V]) Ask(ctx context.Context, query string, arguments []V, options ...Option) (V, error) {

@@ -117,7 +117,8 @@ func (l *link) attempt(ctx context.Context, previous *session, better *connectio
 }
 
 func isRefusal(err error) bool {
-	return errors.Is(err, ErrPermissionDenied) || errors.Is(err, ErrInvalidArgument)
+	return errors.Is(err, ErrPermissionDenied) || errors.Is(err, ErrInvalidArgument) ||
+		errors.Is(err, ErrUpgradeNeeded)
 }
 
 // open takes the attempt's session over on that connection, or opens a new one. It closes a connection that

@@ -4,6 +4,8 @@ package quorate
 
 import "time"
 
+const apiVersionMin = 4
+
 const heldTargetSession = 1
 const heldTargetHeld = 2
 

@@ -396,8 +396,8 @@ const ErrSessionClosing Kind = "SessionClosing"
 // flight may have taken effect.
 const ErrSessionLost Kind = "SessionLost"
 
-// ErrTooFewPermits: the semaphore has fewer permits in total than the call asks for. Ask for fewer, or resize
-// it.
+// ErrTooFewPermits: the semaphore has fewer permits in total than the call asks for. Ask for fewer, or
+// configure more.
 const ErrTooFewPermits Kind = "TooFewPermits"
 
 // ErrTooLarge: a name, key, value or command exceeds its size limit. Make it smaller, or split the call.

@@ -31,7 +31,7 @@ type writer struct {
 	firstError
 	data         []byte
 	leases       []*Lease // The grants that the message names.
-	earlierForms bool     // See Config.EarlierForms.
+	earlierForms bool     // The service finds the values by their bytes, so they keep their forms, as keys do.
 	// The Go types of the values that may be stored in other forms, keyed by their encoded bytes. Nil if the
 	// call compares no values.
 	types map[string]reflect.Type
@@ -70,7 +70,7 @@ func putSeconds(w *writer, n int, value time.Duration) {
 	w.data = protowire.AppendFixed64(w.tag(n, protowire.Fixed64Type), math.Float64bits(seconds))
 }
 
-// putKey writes a key. It always uses the forms of release 0.1.0, since an entry is found by the bytes of its
+// putKey writes a key. It always uses the earlier forms, since an entry is found by the bytes of its
 // key.
 func putKey[K any](w *writer, n int, value K) { putCBOR(w, n, value, true) }
 

@@ -12,7 +12,7 @@ from quorate.primitives.handles.steps import NotApplied, Step
 from quorate.primitives.types.group.handle import Message
 from quorate.primitives.wire.transaction_records import CALLS_MAX
 from quorate.router.client.client import Client
-from quorate.router.languages.schema import Method, Service
+from quorate.router.languages.schema import RETIRED_METHODS, Method, Service
 from quorate.shards.frontends.api.errors import describe_error
 from quorate.shards.frontends.api.messages import ABSENT, SCHEMA, class_of, field_writer, fields_reader
 from quorate.shards.frontends.api.sessions import Session, Unsettled
@@ -37,7 +37,7 @@ class Invoker:
     def __init__(self, service: Service, method: Method) -> None:
         read_arguments = SCHEMA.messages[method.request].fields[1:]
         result = next(iter(SCHEMA.messages[method.response].fields), None)
-        self.name: Final = method.name
+        self.name: Final = RETIRED_METHODS.get(f"{service.name}.{method.name}", method.name)
         self.kind: Final = method.kind
         self.is_read: Final = any(field.name == "read" for field in read_arguments)
         self.is_undone_on_cancel: Final = self.is_read or (

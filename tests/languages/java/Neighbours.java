@@ -1,11 +1,9 @@
-import com.fasterxml.jackson.core.type.TypeReference;
 import io.grpc.Context;
 import java.lang.management.ManagementFactory;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
-import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
@@ -172,14 +170,6 @@ public class Neighbours {
                 assert counter.async().add(1).thenApply(n -> n < counter.async().add(1).join()
                     && never.take().completeOnTimeout(-1L, 1, TimeUnit.MILLISECONDS).join() == -1).join();
             }
-        }
-    }
-
-    static void earlier() {
-        var names = new HashSet<>(List.of("pear", "fig", "apple", "quince", "cherry"));
-        try (var client = settings.earlierForms(true).connect()) {
-            client.value("names", new TypeReference<Set<String>>() {}).set(names);
-            assert client.value("names", List.class).get().get().equals(List.copyOf(names));
         }
     }
 

@@ -1,4 +1,4 @@
-// Uses options that release 0.9.0 lacks, and prints the outcomes for tests/compat/test_former_proxy.py.
+// Uses options that change a call's effect, and prints the outcomes for tests/compat/test_former_proxy.py.
 package main
 
 import (

@@ -83,6 +83,20 @@ def test_calls_go_on_while_their_slot_moves(frozen_ms: int) -> None:
     assert not driver.lost
 
 
+def test_calls_that_wait_for_a_leader_follow_their_slot_to_its_new_owner() -> None:
+    cluster, ref = MovingCluster(), counter("c")
+    driver = Driver(cluster, settings=SessionSettings(window=1))
+    driver.wait(add(driver, ref))
+    cell = cell_of(driver, ref)
+    cluster.lead(cell.owner.id, 0)
+    sent, unsent, query = add(driver, ref), add(driver, ref), driver.query(ref, CounterQuery.GET, [])
+    driver.pass_ms(50)
+    assert sent.sends and not unsent.sends
+    cluster.move(cell, next_group(cell))
+    driver.wait(sent, unsent, query)
+    assert number(driver, ref) == 3
+
+
 def test_a_client_remembers_a_move_only_while_a_position_needs_it() -> None:
     cluster = MovingCluster()
     driver = Driver(cluster)

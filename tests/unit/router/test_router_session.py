@@ -28,7 +28,7 @@ from quorate.primitives.types.queue.handle import Queue
 from quorate.primitives.types.queue.machine import Op as QueueOp
 from quorate.primitives.types.queue.machine import QueryOp as QueueQuery
 from quorate.primitives.wire.codec import encode_key, encode_value
-from quorate.primitives.wire.ids import SLOTS, GroupId, NodeId
+from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.primitives.wire.limits import ANSWERS_STORED_MAX
 from quorate.router.client.holds import ATTENDED_PER_SLOT_MAX
 from quorate.router.session.delivery.registrations import RegistrationState
@@ -36,8 +36,8 @@ from quorate.router.session.settings import SessionSettings
 from quorate.router.shardmap import ShardMap
 from quorate.router.wire.connection import Capabilities, Negotiated, Welcome, encode_welcome
 from quorate.router.wire.frames import FrameKind, encode_control
-from tests.helpers.router_driver import Driver, counter, home, lock, number, spread_map
-from tests.helpers.router_model import ModelCluster, ModelGroup, RandomFaults
+from tests.helpers.router_driver import Driver, counter, lock, number, spread_map
+from tests.helpers.router_model import ModelCluster, RandomFaults
 
 _NUMBER = struct.Struct(">q")
 _U64 = struct.Struct(">Q")
@@ -580,33 +580,6 @@ def test_large_values_for_several_groups_of_one_node_go_through_in_bounded_frame
     calls = [driver.command(ref, Op.PUT, [key], large, key=key) for key in keys]
     driver.wait(*calls)
     assert len({call.group for call in calls}) == 4
-
-
-def test_calls_follow_their_slot_to_its_new_owner_in_a_newer_map() -> None:
-    cluster = ModelCluster(groups=2)
-    cluster.level = 2  # This model's groups take no JOIN.
-    driver = Driver(cluster, settings=SessionSettings(window=1))
-    ref = next(ref for ref in map(counter, "abcdefgh") if _lives_in(driver, ref, 1))
-    cluster.lead(1, 0)
-    sent, unsent, query = (
-        driver.command(ref, CounterOp.ADD, [1]),
-        driver.command(ref, CounterOp.ADD, [1]),
-        driver.query(ref, CounterQuery.GET, []),
-    )
-    driver.pass_ms(50)
-    assert sent.sends and not unsent.sends
-    leader = cluster.groups[GroupId(2)].leader
-    cluster.groups[GroupId(2)] = ModelGroup(GroupId(2), list(range(SLOTS)), [1, 2, 3])
-    cluster.groups[GroupId(2)].leader = leader
-    old = cluster.map
-    cluster.map = ShardMap(2, old.cluster_id, old.salt, old.nodes, old.groups, [2] * SLOTS, old.epochs)
-    driver.wait(sent, unsent, query)
-    assert number(driver, ref) == 2
-
-
-def _lives_in(driver: Driver, ref: Reference, group: int) -> bool:
-    driver.wait(driver.command(ref, CounterOp.ADD, [1]))
-    return home(driver, ref) == group
 
 
 def _with_nodes(cluster: ModelCluster, whole: ShardMap, *present: int) -> None:

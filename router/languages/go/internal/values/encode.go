@@ -29,7 +29,7 @@ var (
 )
 
 type encodeState struct {
-	earlier bool // Use the forms of the first release: see Encode.
+	earlier bool // Use the earlier forms: see Encode.
 	steps   int
 }
 
@@ -158,7 +158,7 @@ func (e encodeState) appendList(out []byte, v reflect.Value, s *shape) (_ []byte
 	return out, nil
 }
 
-// hasTextKeys reports whether all keys of a map encode as text. The first release could store only such maps.
+// hasTextKeys reports whether all keys of a map encode as text. Only such maps have an earlier form.
 func (e encodeState) hasTextKeys(v reflect.Value, s *shape) bool {
 	for key := range v.Seq() {
 		if item, err := e.appendValue(nil, key, s.key); err != nil || majorOf(item) != cborText {

@@ -2,7 +2,7 @@ package values
 
 // Encodes and decodes types that have their own marshaler or unmarshaler.
 //
-// The first release ignored MarshalJSON and MarshalText, and stored such a type by its kind. Those values
+// The earlier form of a type ignores MarshalJSON and MarshalText, and stores it by its kind. Those values
 // must read as they did, so the kind wins where an item fits both. A marshaler may also leave something out.
 // The encoder therefore reads its own item again, and tries the next form if that gives a different value.
 
@@ -226,7 +226,7 @@ func (e encodeState) tryMarshaler(format formats, v reflect.Value, s *shape) ([]
 		"method keeps, tag the fields that may be lost `json:\"-\"`, or give it a method Equal", s.typ, name)
 }
 
-// trusts reports whether a marshaler needs no round-trip check. The first release used these marshalers, and
+// trusts reports whether a marshaler needs no round-trip check. The earlier forms use these marshalers, and
 // programs rely on that.
 func (e encodeState) trusts(format formats, s *shape) bool {
 	if format&(viaCBOR|viaBinary) == 0 {

@@ -37,7 +37,7 @@ type shape struct {
 	dropped []structField // The fields that are not stored, and so must be blank.
 	byName  map[string]int
 	toArray bool
-	// Only a marshaler can see the contents. The first release stored such a value as an empty dict.
+	// Only a marshaler can see the contents. The earlier form of such a value is an empty dict.
 	isOpaque bool
 }
 

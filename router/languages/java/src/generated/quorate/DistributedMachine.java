@@ -41,13 +41,9 @@ public final class DistributedMachine<K, V> {
 
     /**
      * Returns the result of the query with this name, or nothing if the machine does not exist. Throws
-     * UpgradeNeededException if the machine runs an older version than <code>kind</code>, and
-     * <code>kind</code> is declared with <code>version=</code>. With <code>autoUpgrade</code>, the call
-     * upgrades the machine instead of raising, which needs the right to write.
-     *
-     * <p>A query may answer from an older version's rows if <code>kind</code> lacks
-     * <code>version=</code>, or if it is the first class with that keyword and the node does not have it
-     * yet. So deploy the nodes before the clients.
+     * UpgradeNeededException if the machine runs an older version than <code>kind</code>. With
+     * <code>autoUpgrade</code>, the call upgrades the machine instead of raising, which needs the right
+     * to write.
      *
      * @param options <code>read</code> (ReadLevel), <code>autoUpgrade</code> (Boolean),
      * <code>timeout</code>
@@ -181,13 +177,9 @@ public final class DistributedMachine<K, V> {
 
         /**
          * Returns the result of the query with this name, or nothing if the machine does not exist. Throws
-         * UpgradeNeededException if the machine runs an older version than <code>kind</code>, and
-         * <code>kind</code> is declared with <code>version=</code>. With <code>autoUpgrade</code>, the call
-         * upgrades the machine instead of raising, which needs the right to write.
-         *
-         * <p>A query may answer from an older version's rows if <code>kind</code> lacks
-         * <code>version=</code>, or if it is the first class with that keyword and the node does not have it
-         * yet. So deploy the nodes before the clients.
+         * UpgradeNeededException if the machine runs an older version than <code>kind</code>. With
+         * <code>autoUpgrade</code>, the call upgrades the machine instead of raising, which needs the right
+         * to write.
          *
          * @param options <code>read</code> (ReadLevel), <code>autoUpgrade</code> (Boolean),
          * <code>timeout</code>
@@ -298,13 +290,9 @@ public final class DistributedMachine<K, V> {
 
         /**
          * Returns the result of the query with this name, or nothing if the machine does not exist. Throws
-         * UpgradeNeededException if the machine runs an older version than <code>kind</code>, and
-         * <code>kind</code> is declared with <code>version=</code>. With <code>autoUpgrade</code>, the call
-         * upgrades the machine instead of raising, which needs the right to write.
-         *
-         * <p>A query may answer from an older version's rows if <code>kind</code> lacks
-         * <code>version=</code>, or if it is the first class with that keyword and the node does not have it
-         * yet. So deploy the nodes before the clients.
+         * UpgradeNeededException if the machine runs an older version than <code>kind</code>. With
+         * <code>autoUpgrade</code>, the call upgrades the machine instead of raising, which needs the right
+         * to write.
          *
          * @param options <code>read</code> (ReadLevel), <code>autoUpgrade</code> (Boolean),
          * <code>timeout</code>
@@ -314,7 +302,7 @@ public final class DistributedMachine<K, V> {
                 .put(2, Codec.STR, query, "query")
                 .putAll(3, v, arguments)
                 .option(4, Wire.ofReadLevel(), "read")
-                .optionSince(3, 5, Codec.BOOL, "autoUpgrade")
+                .option(5, Codec.BOOL, "autoUpgrade")
                 .turn(Order.Turn.READ)
                 .step(in -> in.one(1, v));
         }

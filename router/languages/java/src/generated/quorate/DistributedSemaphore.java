@@ -9,8 +9,8 @@ import java.util.concurrent.CompletableFuture;
  *
  * <p><code>permits</code> sets the total number of permits if this call creates the semaphore; the
  * default is 1. Other handles must pass the same number, or omit <code>permits</code>.
- * <code>resize</code> changes the number later. After that, a handle may pass either the initial
- * number or the current number.
+ * <code>configure</code> changes the number later. After that, a handle may pass the initial number,
+ * the current number or a recent one.
  *
  * <p>Each grant has a fencing token, <code>permit.token</code>, higher than all earlier ones. Any
  * task may hold several grants, and permits can be released only through their grant.
@@ -47,8 +47,9 @@ public final class DistributedSemaphore {
     }
 
     /**
-     * Changes the total number of permits, like <code>resize</code>. It does not matter which number this
-     * handle was opened with.
+     * Changes the total number of permits. It does not matter which number this handle was opened with.
+     * Held permits stay held, even if they exceed the new total. A waiting call that asks for more than
+     * the new total fails with TooFewPermitsException when its turn comes.
      *
      * <p>Handles that were opened with the new number, or with a previous number, keep working.
      *
@@ -56,21 +57,6 @@ public final class DistributedSemaphore {
      */
     public void configure(long permits, Option... options) {
         step().configure(permits, options).call();
-    }
-
-    /**
-     * Sets the total number of permits. Held permits stay held, even if they exceed the new total. A
-     * waiting call that asks for more than the new total fails with TooFewPermitsException when its turn
-     * comes.
-     *
-     * <p>Prefer <code>configure</code>, because the cluster does not remember the numbers of this call.
-     * After the next <code>resize</code>, a program that opens the semaphore with this number of permits
-     * gets ConfigMismatchException.
-     *
-     * @param options <code>timeout</code>
-     */
-    public void resize(long permits, Option... options) {
-        step().resize(permits, options).call();
     }
 
     /**
@@ -174,8 +160,9 @@ public final class DistributedSemaphore {
         }
 
         /**
-         * Changes the total number of permits, like <code>resize</code>. It does not matter which number this
-         * handle was opened with.
+         * Changes the total number of permits. It does not matter which number this handle was opened with.
+         * Held permits stay held, even if they exceed the new total. A waiting call that asks for more than
+         * the new total fails with TooFewPermitsException when its turn comes.
          *
          * <p>Handles that were opened with the new number, or with a previous number, keep working.
          *
@@ -183,21 +170,6 @@ public final class DistributedSemaphore {
          */
         public CompletableFuture<Void> configure(long permits, Option... options) {
             return step().configure(permits, options).start();
-        }
-
-        /**
-         * Sets the total number of permits. Held permits stay held, even if they exceed the new total. A
-         * waiting call that asks for more than the new total fails with TooFewPermitsException when its turn
-         * comes.
-         *
-         * <p>Prefer <code>configure</code>, because the cluster does not remember the numbers of this call.
-         * After the next <code>resize</code>, a program that opens the semaphore with this number of permits
-         * gets ConfigMismatchException.
-         *
-         * @param options <code>timeout</code>
-         */
-        public CompletableFuture<Void> resize(long permits, Option... options) {
-            return step().resize(permits, options).start();
         }
 
         /**
@@ -301,8 +273,9 @@ public final class DistributedSemaphore {
         }
 
         /**
-         * Changes the total number of permits, like <code>resize</code>. It does not matter which number this
-         * handle was opened with.
+         * Changes the total number of permits. It does not matter which number this handle was opened with.
+         * Held permits stay held, even if they exceed the new total. A waiting call that asks for more than
+         * the new total fails with TooFewPermitsException when its turn comes.
          *
          * <p>Handles that were opened with the new number, or with a previous number, keep working.
          *
@@ -310,23 +283,6 @@ public final class DistributedSemaphore {
          */
         public Step<Void> configure(long permits, Option... options) {
             return new Request(target, "/quorate.v1.SemaphoreService/Configure", Request.Mode.WRITE, options)
-                .put(2, Codec.INT, permits, "permits")
-                .step(in -> null);
-        }
-
-        /**
-         * Sets the total number of permits. Held permits stay held, even if they exceed the new total. A
-         * waiting call that asks for more than the new total fails with TooFewPermitsException when its turn
-         * comes.
-         *
-         * <p>Prefer <code>configure</code>, because the cluster does not remember the numbers of this call.
-         * After the next <code>resize</code>, a program that opens the semaphore with this number of permits
-         * gets ConfigMismatchException.
-         *
-         * @param options <code>timeout</code>
-         */
-        public Step<Void> resize(long permits, Option... options) {
-            return new Request(target, "/quorate.v1.SemaphoreService/Resize", Request.Mode.WRITE, options)
                 .put(2, Codec.INT, permits, "permits")
                 .step(in -> null);
         }

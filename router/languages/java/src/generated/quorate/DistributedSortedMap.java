@@ -1253,7 +1253,7 @@ public final class DistributedSortedMap<K, V> {
                 .put(3, v, value, "value")
                 .option(4, Codec.SECONDS, "ttl")
                 .option(5, Codec.BOOL, "session")
-                .optionSince(1, 6, Codec.BOOL, "keepLifetime")
+                .option(6, Codec.BOOL, "keepLifetime")
                 .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
@@ -1270,7 +1270,7 @@ public final class DistributedSortedMap<K, V> {
                 .put(3, v, value, "value")
                 .option(4, Codec.SECONDS, "ttl")
                 .option(5, Codec.BOOL, "session")
-                .optionSince(1, 6, Codec.BOOL, "keepLifetime")
+                .option(6, Codec.BOOL, "keepLifetime")
                 .turn(Order.Turn.WRITE)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofEntry(v))));
         }
@@ -1288,7 +1288,7 @@ public final class DistributedSortedMap<K, V> {
                 .put(3, v, value, "value")
                 .option(4, Codec.SECONDS, "ttl")
                 .option(5, Codec.BOOL, "session")
-                .optionSince(1, 6, Codec.BOOL, "keepLifetime")
+                .option(6, Codec.BOOL, "keepLifetime")
                 .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.BOOL));
         }
@@ -1306,7 +1306,7 @@ public final class DistributedSortedMap<K, V> {
                 .put(4, Codec.INT, revision, "revision")
                 .option(5, Codec.SECONDS, "ttl")
                 .option(6, Codec.BOOL, "session")
-                .optionSince(1, 7, Codec.BOOL, "keepLifetime")
+                .option(7, Codec.BOOL, "keepLifetime")
                 .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.BOOL));
         }
@@ -1328,8 +1328,8 @@ public final class DistributedSortedMap<K, V> {
                 .put(3, v, old, "old")
                 .put(4, v, updated, "updated")
                 .option(5, Codec.SECONDS, "ttl")
-                .optionSince(1, 6, Codec.BOOL, "session")
-                .optionSince(1, 7, Codec.BOOL, "keepLifetime")
+                .option(6, Codec.BOOL, "session")
+                .option(7, Codec.BOOL, "keepLifetime")
                 .turn(Order.Turn.WRITE)
                 .compares(v, 0, 2, 3,
                     new Comparison.Reader("/quorate.v1.SortedMapService/Get", 3, false))
@@ -1424,9 +1424,9 @@ public final class DistributedSortedMap<K, V> {
                 .put(2, k, key, "key")
                 .option(3, Codec.INT, "n")
                 .option(4, Codec.BOOL, "create")
-                .optionSince(1, 5, Codec.SECONDS, "ttl")
-                .optionSince(1, 6, Codec.BOOL, "session")
-                .optionSince(1, 7, Codec.BOOL, "keepLifetime")
+                .option(5, Codec.SECONDS, "ttl")
+                .option(6, Codec.BOOL, "session")
+                .option(7, Codec.BOOL, "keepLifetime")
                 .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
@@ -1448,8 +1448,8 @@ public final class DistributedSortedMap<K, V> {
                 .put(2, k, key, "key")
                 .put(3, k, member, "member")
                 .option(4, Codec.SECONDS, "ttl")
-                .optionSince(1, 5, Codec.BOOL, "session")
-                .optionSince(1, 6, Codec.BOOL, "keepLifetime")
+                .option(5, Codec.BOOL, "session")
+                .option(6, Codec.BOOL, "keepLifetime")
                 .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Wire.ofAdded()));
         }
@@ -1536,8 +1536,8 @@ public final class DistributedSortedMap<K, V> {
             return new Request(target, "/quorate.v1.SortedMapService/PutMany", Request.Mode.WRITE, options)
                 .split(2, Wire.ofKeyValuePair(k, v), items.entrySet())
                 .option(3, Codec.SECONDS, "ttl")
-                .optionSince(1, 4, Codec.BOOL, "session")
-                .optionSince(1, 5, Codec.BOOL, "keepLifetime")
+                .option(4, Codec.BOOL, "session")
+                .option(5, Codec.BOOL, "keepLifetime")
                 .step(in -> null);
         }
 

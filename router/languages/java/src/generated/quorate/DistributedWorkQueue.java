@@ -610,7 +610,7 @@ public final class DistributedWorkQueue<V> {
                 .option(3, Codec.INT, "priority")
                 .option(4, Codec.SECONDS, "delay")
                 .option(5, Codec.SECONDS, "ttl")
-                .optionSince(4, 6, Codec.STR, "key")
+                .option(6, Codec.STR, "key")
                 .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }

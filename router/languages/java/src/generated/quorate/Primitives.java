@@ -593,8 +593,8 @@ public class Primitives {
      *
      * <p><code>permits</code> sets the total number of permits if this call creates the semaphore; the
      * default is 1. Other handles must pass the same number, or omit <code>permits</code>.
-     * <code>resize</code> changes the number later. After that, a handle may pass either the initial
-     * number or the current number.
+     * <code>configure</code> changes the number later. After that, a handle may pass the initial number,
+     * the current number or a recent one.
      *
      * <p>Each grant has a fencing token, <code>permit.token</code>, higher than all earlier ones. Any
      * task may hold several grants, and permits can be released only through their grant.
@@ -1317,11 +1317,11 @@ public class Primitives {
      * half a second. A holder gives up its hold when it releases its grant, and at the latest when its
      * lease has no time left. If the deleting caller has acquired the primitive itself, the deletion
      * releases that hold, even if the caller has passed the grant on. Waiting calls keep waiting, but
-     * their order may change. They create the primitive again with its initial settings, so a semaphore
-     * loses the effect of a <code>resize</code>.
+     * their order may change. They create the primitive again with its initial settings, so it loses the
+     * effect of <code>configure</code>.
      *
      * <p>Until the holders of a lock, semaphore or election have released it, <code>tryAcquire</code>
-     * returns nothing, <code>resize</code> fails with <code>OverloadedException</code>, and calls with
+     * returns nothing, <code>configure</code> fails with <code>OverloadedException</code>, and calls with
      * other settings or of another type wait. Until the holders of a map or group have released their
      * holds, no key can be locked, no member can join, and writes to a partitioned map may wait. The name
      * of a work queue, barrier or key space is free at once.
@@ -1387,11 +1387,11 @@ public class Primitives {
          * half a second. A holder gives up its hold when it releases its grant, and at the latest when its
          * lease has no time left. If the deleting caller has acquired the primitive itself, the deletion
          * releases that hold, even if the caller has passed the grant on. Waiting calls keep waiting, but
-         * their order may change. They create the primitive again with its initial settings, so a semaphore
-         * loses the effect of a <code>resize</code>.
+         * their order may change. They create the primitive again with its initial settings, so it loses the
+         * effect of <code>configure</code>.
          *
          * <p>Until the holders of a lock, semaphore or election have released it, <code>tryAcquire</code>
-         * returns nothing, <code>resize</code> fails with <code>OverloadedException</code>, and calls with
+         * returns nothing, <code>configure</code> fails with <code>OverloadedException</code>, and calls with
          * other settings or of another type wait. Until the holders of a map or group have released their
          * holds, no key can be locked, no member can join, and writes to a partitioned map may wait. The name
          * of a work queue, barrier or key space is free at once.
@@ -1462,11 +1462,11 @@ public class Primitives {
          * half a second. A holder gives up its hold when it releases its grant, and at the latest when its
          * lease has no time left. If the deleting caller has acquired the primitive itself, the deletion
          * releases that hold, even if the caller has passed the grant on. Waiting calls keep waiting, but
-         * their order may change. They create the primitive again with its initial settings, so a semaphore
-         * loses the effect of a <code>resize</code>.
+         * their order may change. They create the primitive again with its initial settings, so it loses the
+         * effect of <code>configure</code>.
          *
          * <p>Until the holders of a lock, semaphore or election have released it, <code>tryAcquire</code>
-         * returns nothing, <code>resize</code> fails with <code>OverloadedException</code>, and calls with
+         * returns nothing, <code>configure</code> fails with <code>OverloadedException</code>, and calls with
          * other settings or of another type wait. Until the holders of a map or group have released their
          * holds, no key can be locked, no member can join, and writes to a partitioned map may wait. The name
          * of a work queue, barrier or key space is free at once.

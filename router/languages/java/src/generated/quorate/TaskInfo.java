@@ -30,10 +30,4 @@ public record TaskInfo<V>(
     String reason,
     String error
 ) {
-    /**
-     * Makes one without <code>error</code>.
-     */
-    public TaskInfo(long id, V value, long priority, long attempts, String state, long session, String reason) {
-        this(id, value, priority, attempts, state, session, reason, "");
-    }
 }

@@ -2,7 +2,7 @@
 package quorate;
 
 /**
- * The semaphore has fewer permits in total than the call asks for. Ask for fewer, or resize it.
+ * The semaphore has fewer permits in total than the call asks for. Ask for fewer, or configure more.
  */
 public class TooFewPermitsException extends QuorateException {
     private static final long serialVersionUID = 1;

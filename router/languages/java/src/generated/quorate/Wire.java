@@ -62,6 +62,8 @@ final class Wire {
     static final int BATCH_REQUEST_CALLS = 2;
     static final int BATCH_RESPONSE_RESULTS = 1;
 
+    static final int API_VERSION_MIN = 4;
+
     static final String LOG_INFO = "/quorate.v1.LogService/Info";
 
     static QuorateException error(String kind, String message, Retry retry) {
@@ -108,7 +110,7 @@ final class Wire {
     }
 
     static void putTransactOptions(Request request) {
-        request.optionSince(2, 3, Codec.BOOL, "acrossGroups");
+        request.option(3, Codec.BOOL, "acrossGroups");
     }
 
     static Codec<ReadLevel> ofReadLevel() {

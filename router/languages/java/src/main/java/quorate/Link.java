@@ -74,7 +74,7 @@ final class Link {
 
     Link(Quorate.Builder settings) {
         timeout = settings.timeout;
-        values = new Values(settings.earlierForms);
+        values = new Values();
         settings.jackson.accept(values.mapper);
         endpoints = new Endpoints(settings);
         greeting = new Fields().put(Wire.OPEN_REQUEST_TIMEOUT, Codec.SECONDS, timeout)
@@ -199,8 +199,8 @@ final class Link {
 
     /** Handles a failed connection attempt. Returns whether to try again. */
     private boolean onAttemptFailed(QuorateException why) {
-        boolean isRefused =
-            why instanceof PermissionDeniedException || why instanceof InvalidArgumentException;
+        boolean isRefused = why instanceof PermissionDeniedException || why instanceof InvalidArgumentException
+            || why instanceof UpgradeNeededException;
         endpoints.onFailedAttempt();
         boolean hasEachFailed = addresses.recordFailure();
         if (!connected.isDone()) {

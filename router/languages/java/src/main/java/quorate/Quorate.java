@@ -86,9 +86,7 @@ public final class Quorate extends Primitives implements AutoCloseable {
 
     /**
      * Runs a transaction like {@link #transact(Step...)}, with {@link Option#timeout} or
-     * {@link Option#acrossGroups}. The latter allows any primitives of one namespace. If the proxy or node is
-     * too old for it, or the cluster is below feature level 14, the call throws
-     * {@link UpgradeNeededException} before any step takes effect.
+     * {@link Option#acrossGroups}. The latter allows any primitives of one namespace.
      */
     public Results transact(List<? extends Step<?>> steps, Option... options) {
         return transaction(List.copyOf(steps), options).call();
@@ -148,7 +146,6 @@ public final class Quorate extends Primitives implements AutoCloseable {
         Duration timeout = Duration.ofSeconds(10);
         Consumer<ObjectMapper> jackson = mapper -> {};
         Executor executor;
-        boolean earlierForms;
 
         private Builder() {}
 
@@ -163,8 +160,8 @@ public final class Quorate extends Primitives implements AutoCloseable {
          * {@code quorates}, and add {@code ?ca=FILE&cert=FILE&key=FILE}.
          *
          * <p>A direct client tries all addresses of each host name. If its node stops or fails, the session
-         * moves to another node with its grants. That needs feature level 16. A write that is in flight when
-         * the node fails throws {@link OutcomeUnknownException}.
+         * moves to another node with its grants. A write that is in flight when the node fails throws
+         * {@link OutcomeUnknownException}.
          */
         public Builder url(String url) { return with(() -> this.url = url); }
 
@@ -219,12 +216,6 @@ public final class Quorate extends Primitives implements AutoCloseable {
          * future of {@code thenCompose} or {@code allOf} needs a free thread there.
          */
         public Builder executor(Executor executor) { return with(() -> this.executor = executor); }
-
-        /**
-         * Writes sets unsorted, and negative durations as Java spells them. Set it while programs with a
-         * client of release 0.1.0 compare such values, since they find no other forms.
-         */
-        public Builder earlierForms(boolean earlier) { return with(() -> earlierForms = earlier); }
 
         /**
          * Opens the session. Throws {@link UnavailableException} if no proxy or node answers. A single

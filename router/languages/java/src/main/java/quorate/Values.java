@@ -35,11 +35,8 @@ final class Values {
         .disable(DeserializationFeature.ACCEPT_FLOAT_AS_INT)
         .enable(DeserializationFeature.FAIL_ON_NULL_FOR_PRIMITIVES).build();
     private final LossChecker losses = new LossChecker(mapper);
-    /** See {@link Quorate.Builder#earlierForms}. */
-    private final boolean earlierForms;
 
-    Values(boolean earlierForms) {
-        this.earlierForms = earlierForms;
+    Values() {
         var module = new SimpleModule("quorate") {
             @Override
             public void setupModule(SetupContext context) {
@@ -58,12 +55,11 @@ final class Values {
 
     /**
      * Returns the codec for a type. Set {@code byBytes} for keys and other data that the service finds by its
-     * bytes: such data keeps the forms of the first release.
+     * bytes: such data keeps the earlier forms, in which it may be stored already.
      */
     <T> Codec<T> codec(Type javaType, boolean byBytes) {
         var type = mapper.constructType(javaType);
-        var untyped = byBytes || earlierForms
-            ? mapper.writer().withAttribute(Forms.EARLIER_FORMS, true) : mapper.writer();
+        var untyped = byBytes ? mapper.writer().withAttribute(Forms.EARLIER_FORMS, true) : mapper.writer();
         // With writerFor, Jackson would write only what the declared class of each member has.
         var declared = untyped.forType(type);
         // Members get their type ids only if the writer knows the declared type.
@@ -93,7 +89,7 @@ final class Values {
     }
 
     private byte[] write(ObjectWriter writer, JavaType type, Object value) throws IOException {
-        var out = new SortingSerializer.Output(type, losses.check(value, type) || earlierForms);
+        var out = new SortingSerializer.Output(type, losses.check(value, type));
         writer.writeValue(out, value);
         byte[] data = out.toByteArray();
         if (!Cbor.hasFraction(data)) return data;
