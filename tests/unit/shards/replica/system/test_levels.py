@@ -61,7 +61,8 @@ def test_the_first_leader_waits_for_the_levels_of_all_initial_members(learned: i
             engine.form(self._founding._replace(level=LEVEL_UNKNOWN))
 
     engines = Unknown()
-    assert engines.leader_of(SYSTEM_GROUP).cluster is None
+    (leader,) = (engine for engine in engines.up.values() if engine.groups[SYSTEM_GROUP].leads)
+    assert leader.cluster is None
     for engine in engines.up.values():
         engine.form(engines._founding._replace(level=learned))
     engines.run(15_000)
