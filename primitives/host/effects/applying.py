@@ -131,7 +131,8 @@ class EffectsApplier:
             if own_table.get(STAMP_KEY) is None and instance.digest is None:
                 # On startup, a node finds the user-written state machines by their digest rows.
                 instance.set_digest(NEW_DIGEST_ROW)
-            own_table.put(STAMP_KEY, stamp)
+            if not context.old.leaves_no_stamp:
+                own_table.put(STAMP_KEY, stamp)
         return code, payload.result
 
     def _apply_action(self, instance: Instance, action: int, first: bytes, second: bytes) -> None:
