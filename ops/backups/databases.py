@@ -23,7 +23,6 @@ from quorate.ops.cli.values import show_seconds
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.wire.succession import is_successor
 from quorate.router.lineage import make_successor_id
-from quorate.shards.node.classes import MachineLoader
 from quorate.shards.node.offline.recovering import Survivor
 from quorate.shards.node.offline.restoring import Restored, RestoreOptions
 from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed, StoreFull
@@ -152,14 +151,7 @@ def _require_unused(journal: PostgresJournal) -> JournalState:
     return state
 
 
-def recover(
-    url: str,
-    schema: str,
-    is_confirmed: Callable[[], bool],
-    *,
-    lock_wait_s: float | None,
-    classes: MachineLoader | None = None,
-) -> bool:
+def recover(url: str, schema: str, is_confirmed: Callable[[], bool], *, lock_wait_s: float | None) -> bool:
     """Recovers the cluster from the records that the journal still has, under a new cluster id. Returns False
     if the user does not confirm. Raises Failure."""
     with _open_workplace(url, schema) as workplace:
@@ -182,9 +174,7 @@ def recover(
         cache.store.load()
         if not cache.store.replicas():
             raise Failure(f"the cluster has never served: delete it with {journal.drop_statements}")
-        survivor = Survivor(
-            cache.store, cache.identity.store_id, partial(time.sleep, _PAUSE_S), classes=classes
-        )
+        survivor = Survivor(cache.store, cache.identity.store_id, partial(time.sleep, _PAUSE_S))
         _report_data_loss(state)
         if survivor.state.access.tokens:
             notice("tokens that were revoked since then are valid again; check `quorate token ls` afterwards")

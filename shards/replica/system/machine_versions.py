@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from quorate.shards.replica.system.node_labels import (
-    JOINING_SEALS,
+    JOINING_LABEL,
     common_machine_versions,
     parse_machine_versions,
 )
@@ -30,7 +30,7 @@ def find_missing_version_error(state: ClusterState, machines: dict[str, frozense
     """Returns an error message if a joining node lacks a deployed state machine version; otherwise an empty
     string. ``machines`` has the node's versions. If the node were admitted, leaders would refuse all calls to
     the missing version."""
-    members = [member for member in state.members.values() if JOINING_SEALS not in dict(member.labels)]
+    members = [member for member in state.members.values() if JOINING_LABEL not in dict(member.labels)]
     for name, versions in common_machine_versions(members).items():
         for version in sorted(versions - machines.get(name, frozenset())):
             return (

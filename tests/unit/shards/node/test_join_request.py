@@ -6,7 +6,7 @@ from pathlib import Path
 
 from quorate.bench.verify.workloads.machine import Tally
 from quorate.primitives.wire.ids import NodeId
-from quorate.shards.node.classes import MachineLoader
+from quorate.shards.node.classes import load_machines
 from quorate.shards.node.identity import build_join_request
 from quorate.shards.replica.system.node_labels import common_machine_versions, user_labels
 from quorate.shards.replica.system.state import Member
@@ -19,8 +19,7 @@ def labels_sent(labels, machines=(Tally.__module__,)):
     config = NodeConfig(
         "n4", Path("n4"), address, address, address, {"n4": address}, labels=labels, machines=machines
     )
-    classes = MachineLoader(machines)
-    classes.load()
+    load_machines(machines)
     return build_join_request(config).labels
 
 
