@@ -54,7 +54,7 @@ def take_clients_of(version: str) -> Path:
 @contextmanager
 def a_node_of(code: Path, folder: Path, *options: str) -> Iterator[str]:
     """Runs a single node with the packages in ``code``, and yields its URL."""
-    cluster = Cluster(folder, free_port(), groups=1, count=1)
+    cluster = Cluster(folder, free_port(1), groups=1, count=1)
     try:
         cluster.start("n1", code=code, more=options)
         cluster.wait_until_ready("n1")
@@ -66,7 +66,7 @@ def a_node_of(code: Path, folder: Path, *options: str) -> Iterator[str]:
 @contextmanager
 def a_service_of(version: str, service: str, folder: Path) -> Iterator[dict[str, str]]:
     """Runs a release's "node" or "proxy", and yields the environment for a Go or Java program."""
-    code, address = take_release(version), f"127.0.0.1:{free_port()}"
+    code, address = take_release(version), f"127.0.0.1:{free_port(1)}"
     with a_node_of(code, folder, "--grpc", address) as url:
         if service == "node":
             yield environment(QUORATE_URL=f"quorate+grpc://{address}", QUORATE_PROXY="")
