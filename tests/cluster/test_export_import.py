@@ -23,7 +23,7 @@ from quorate.primitives.errors import OutcomeUnknown, PermissionDenied
 from quorate.primitives.registry import TYPES
 from quorate.primitives.wire.codec import encode_value
 from quorate.testing import Node
-from tests.compat.former import take_former_release
+from tests.compat.former import RELEASES, take_former_release
 from tests.helpers import devprocess
 from tests.helpers.steady import steady_cluster
 from tests.helpers.waiting import GUARD_S
@@ -377,16 +377,10 @@ def test_earlier_exports_import_exactly(run, url, fixture) -> None:
 
 
 @pytest.mark.long("releases")
-def test_release_1_0_imports_an_export_exactly_or_refuses_it(run, url, tmp_path) -> None:
-    code = take_former_release(tmp_path / "release", "16af584d")
-
-    def imported(text: str) -> subprocess.CompletedProcess[str]:
-        return devprocess.quorate("import", "-", url=url, stdin=text, code=code)
-
-    for name in ("map", "set", "counter", "counter_map", "queue", "log", "id_generator", "kv", "machine"):
-        assert "nothing was imported" in imported(sample(name, of=LARGE)).stderr
-    assert imported(sample(*SAMPLES)).returncode == 0
-    assert by_type(output(run, "export")) == by_type(sample(*SAMPLES))
+def test_the_last_release_imports_an_export_exactly(run, url, tmp_path) -> None:
+    code, text = take_former_release(tmp_path / "release", RELEASES[-1]), sample(*SAMPLES)
+    assert devprocess.quorate("import", "-", url=url, stdin=text, code=code).returncode == 0
+    assert by_type(output(run, "export")) == by_type(text)
 
 
 def test_pretty_printed_json_is_refused_with_its_remedy(run, url, tmp_path) -> None:

@@ -10,8 +10,7 @@ import sys
 import tempfile
 import time
 from pathlib import Path
-from types import SimpleNamespace
-from typing import Any, cast
+from typing import Any
 
 import pytest
 import trio
@@ -24,11 +23,9 @@ from quorate.ops.backups.retention import backups_in
 from quorate.ops.backups.schedule import POLL_S, RETRY_S, Schedule, is_due
 from quorate.ops.cli.exits import Failure
 from quorate.primitives.errors import Code
-from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
 from quorate.primitives.wire.records import Internal, decode_record
 from quorate.router.tls.certificates import Tls
 from quorate.shards.replica.system.state import Setting
-from quorate.shards.runtime.process.cluster_access import ClusterAccess
 from quorate.testing import Node
 from tests.helpers.waiting import GUARD_S
 
@@ -88,14 +85,6 @@ def test_the_next_backup_is_due_after_the_interval_or_when_its_node_is_gone() ->
     failed = last(error="no space")
     assert not is_due(PLAN, failed, 1009.0 + RETRY_S, "n1", set())
     assert is_due(PLAN, failed, 1010.0 + RETRY_S, "n1", set())
-
-
-@pytest.mark.parametrize("level", [1, 2])
-def test_nothing_is_logged_for_backups_that_a_node_of_the_first_release_cannot_read(level: int) -> None:
-    leader: Any = SimpleNamespace(leads=True, has_applied_inherited=True)
-    cluster: Any = SimpleNamespace(state=SimpleNamespace(level=level))
-    groups, unused = {SYSTEM_GROUP: leader}, cast(Any, None)
-    assert ClusterAccess(NodeId(1), cluster, groups, {}, unused, unused).leads_cluster is (level > 1)
 
 
 def test_a_plan_is_one_line() -> None:

@@ -469,6 +469,12 @@ def test_the_budget_has_an_eviction_policy_where_kubernetes_knows_it(version: st
 
 
 @needs_helm
+def test_the_refusal_of_reseal_says_to_remove_it() -> None:
+    refused = helm("template", "shop", values={**SETS["full"], "settings": {"reseal": ["Orders:1"]}})
+    assert re.search("settings.reseal no longer exists.*remove it", refused.stderr)
+
+
+@needs_helm
 @pytest.mark.parametrize(("name", "port"), [("grpc", 7800), ("etcd", 2379)])
 @pytest.mark.parametrize("base", ["full", "database"])
 def test_the_refusal_of_an_address_says_how_to_turn_its_port_on(

@@ -32,7 +32,6 @@ class Cluster:
     """A client of a cluster of some nodes. Each request takes the next of ``failures``, unless it is None."""
 
     def __init__(self, nodes: int = 3, replicas: int = 3) -> None:
-        self.level = 3
         self.failures: list[BaseException | None] = []
         self.done: list[tuple[Any, ...]] = []
         self.replicas = replicas
@@ -59,11 +58,10 @@ class Cluster:
             self.done.append((operation, *arguments))
             if operation == "member-remove":
                 self.nodes = [node for node in self.nodes if node["node"] != arguments[0]]
-            return {}
+            return {"without_quorum": []} if operation == "member-replace" else {}
         return {
             "nodes": list(self.nodes),
             "replicas": self.replicas,
-            "level": self.level,
             "slots_left": 0,
             "moves": [],
             "evening_out_slots": False,
@@ -203,12 +201,9 @@ async def test_commands_name_the_next_step(
     assert printed.out.endswith("--join 127.0.0.1:7501,127.0.0.1:7503\n") and "empty directory" in printed.err
     with pytest.raises(Failure, match="not a valid node name"):
         await member.add("bad name!")
-    cluster.level = 1
-    with pytest.raises(Failure, match="quorate cluster upgrade"):
-        await member.add()
     for refusal, text, code in (
         ("there is no operation 'cluster'", "upgrade every node first", FAILED),
-        ("this release knows levels 1 to 4, not 5", "upgrade every node first", FAILED),
+        ("this release knows levels 16 to 16, not 17", "upgrade every node first", FAILED),
         ("there is no group 9", "there is no group 9", NOT_FOUND),
     ):
         cluster.failures = [ProtocolError(refusal)]
