@@ -6,110 +6,203 @@ import random
 from typing import Any, Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments
+from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.host.requests import OPERATIONS
-from quorate.primitives.wire.ids import CATALOG_ID, PrimitiveId, Revision, SlotId
-from quorate.primitives.wire.records import (
-    FOLLOWS_MOVES,
-    Close,
-    Command,
-    CommandBatch,
-    Delete,
-    EndSession,
-    Expire,
-    FinishDeletion,
-    Fire,
-    Open,
-    Register,
-    SessionOp,
-    Type,
-    encode_batch,
-    encode_close,
-    encode_command,
-    encode_delete,
-    encode_end_session,
-    encode_entry,
-    encode_expire,
-    encode_finish_deletion,
-    encode_fire,
-    encode_open,
-    encode_register,
-)
+from quorate.primitives.wire import records
+from quorate.primitives.wire.attempt_records import NodeOp
+from quorate.primitives.wire.ids import CATALOG_ID, PrimitiveId
+from quorate.primitives.wire.operations import Operation
+from quorate.primitives.wire.records import FOLLOWS_MOVES, LETS_GO, SessionOp, Type
+from quorate.primitives.wire.takeovers import family_of, generation_of, make_session_id
+from quorate.primitives.wire.transaction_records import NAME_LOOKUP, Part, PartKind, encode_parts
 from tests.compat.any_arguments import Arguments
-from tests.compat.apply_entries import SLOTS, Replica
+from tests.compat.apply_entries import SLOTS, Outcome
+from tests.compat.log_writer import SLOT, TYPES, Log, Session, Writer, call
+
+LEVEL_OF_1_3: Final = 16
 
 
-class Session:
-    """A client's session, with its numbers in each slot."""
+class Entries(Writer):
+    """Makes random entries. Answers tell the ids, tokens and revisions that later entries name.
 
-    def __init__(self, session_id: bytes, number: int) -> None:
-        self.id, self.number = session_id, number
-        self.sequences: dict[int, int] = {}
+    Below level 16 it leaves out what the level lacks, as a leader did. From there on it leaves out nothing,
+    so a replica must refuse the operations of later levels as the last release does.
+    """
 
-
-class Entries:
-    """Makes entries with a replica, whose answers tell ids, tokens and revisions that later entries name."""
-
-    def __init__(self, seed: int, replica: Replica, types: list[int], most: int = 3) -> None:
+    def __init__(self, seed: int, level: int) -> None:
+        super().__init__(level)
         self.random: Final = random.Random(seed)
-        self.replica: Final = replica
-        self.types: Final = types
-        self.most: Final = most
-        self.now_ms = 1000
-        self.sessions: list[Session] = []
-        self.primitives: dict[int, list[PrimitiveId]] = {}
         self.arguments: Final = Arguments(self.random)
-        self.outcomes: list[tuple[Any, ...]] = []
-        self.entries: list[bytes] = []
+        self.sessions: list[Session] = []
+        self.prepared: list[list[Any]] = []
+        self._type = TYPES["map"]
 
-    # --- Sending ------------------------------------------------------------------------------------
-
-    def _apply(self, record: bytes) -> tuple[int, int, bytes]:
-        return self._send(encode_entry(self.now_ms, [record]))
-
-    def _send(self, entry: bytes) -> tuple[int, int, bytes]:
-        self.entries.append(entry)
-        outcome = self.replica.apply(entry)
-        self.outcomes.append(outcome)
-        for *_, answer in outcome[1]:
+    def append(self, *encoded: bytes, log: Log | None = None) -> Outcome:
+        outcome = super().append(*encoded, log=log)
+        for answer in (*[deferred[-1] for deferred in outcome.deferred], *filter(None, outcome.answers)):
             self.arguments.learn(answer)
-        answer = outcome[0][0]
-        if answer is None:
-            return Code.PENDING, 0, b""
-        self.arguments.learn(answer)
-        return answer[0], int.from_bytes(answer[1:9], "big"), answer[9:]
+        return outcome
 
-    def command(
-        self, session: Session, primitive: PrimitiveId, type_: int, op: int, args: list[Any], body: bytes
-    ) -> tuple[int, int, bytes]:
-        slot = SLOTS[0]
-        sequence = session.sequences[slot] = session.sequences.get(slot, 0) + 1
-        keep = self.random.randrange(1, 8)
-        code, revision, result = self._apply(
-            encode_command(
-                Command(
-                    session.id,
-                    session.number,
-                    SlotId(slot),
-                    1,
-                    sequence,
-                    max(0, sequence - keep),
-                    primitive,
-                    0,
-                    type_,
-                    op,
-                    (),
-                    args,
-                    body,
-                )
-            )
+    def has(self, level: int) -> bool:
+        return level <= self.level or self.level >= LEVEL_OF_1_3
+
+    def run(self, steps: int) -> None:
+        actions = [
+            # The weight, the level that the records need, and the action.
+            (500, 1, self._use),
+            (90, 1, self._catalog),
+            (100, 1, self._fire),
+            (12, 1, self._end),
+            (10, 1, self._open),
+            (10, 1, self._delete),
+            (6, 1, self._register),
+            (10, 1, self._repeat),
+            (25, 1, self._use_session),
+            (2, 2, self._move),
+            (50, 3, self._call),
+            (50, 7, self._transact),
+            (10, 13, self._mark_unsent),
+            (30, 14, self._prepare),
+            (10, 14, self._commit),
+            (40, 14, self._finish),
+            (8, 16, self._take_over),
+        ]
+        for _ in range(steps):
+            find = self.log.applier.session_table.find_for_client
+            self.sessions = [one for one in self.sessions if find(SLOT, one.id, one.number) is not None]
+            if len(self.sessions) < 3:
+                secret = self.random.randbytes(16)
+                may_be_taken = self.has(16) and self.random.random() < 0.5
+                self._register(Session(make_session_id(secret, 0) if may_be_taken else secret, 0))
+                continue
+            weights = [weight * self.has(level) for weight, level, _ in actions]
+            self.random.choices(actions, weights)[0][2](self.random.choice(self.sessions))
+
+    # --- Sessions -----------------------------------------------------------------------------------
+
+    def _register(self, session: Session) -> Session:
+        """Registers a new client, or a known one again."""
+        flags = [0, FOLLOWS_MOVES, FOLLOWS_MOVES | LETS_GO][: 1 + self.has(2) + self.has(8)]
+        self.sessions.append(
+            self.register(session.id, self.random.choice([1, 1, 2, 3]) | self.random.choice(flags))
         )
-        if code == Code.SESSION_LOST:
-            self.sessions.remove(session)
-        return code, revision, result
+        return self.sessions[-1]
 
-    def _damaged(self, args: list[Any], body: bytes) -> tuple[list[Any], bytes]:
-        """The same with something that no release should accept."""
+    def _end(self, session: Session) -> None:
+        if self.random.random() < 0.5:  # Only the group knows the number of a session that a move brought.
+            known = self.random.choice(self.log.applier.sessions)
+            self.propose(records.Expire(known.session_id, known.number))
+        else:
+            self.propose(self.random.choice([records.EndSession, records.Close])(session.id, session.number))
+
+    def _use_session(self, session: Session) -> None:
+        ops = [SessionOp.NOOP, SessionOp.WITHDRAW, SessionOp.WITHDRAW, SessionOp.CANCEL]
+        op = self.random.choice(ops + [SessionOp.ATTEND, SessionOp.LET_GO] * self.has(8))
+        args = [self._recent_sequence(session)] if op == SessionOp.WITHDRAW else []
+        part = self._choose_primitive()
+        primitive = CATALOG_ID if part is None else PrimitiveId(SLOT, part.created)
+        self.propose(self.make_command(session, primitive, Type.SESSION, op, args, b"", 6))
+
+    def _recent_sequence(self, session: Session) -> int:
+        return max(1, self.next_sequence(session) - self.random.randint(1, 4))
+
+    def _mark_unsent(self, session: Session) -> None:
+        self.propose(records.Unsent(SLOT, self.epoch, session.number, [self._recent_sequence(session)]))
+
+    def _take_over(self, session: Session) -> None:
+        if family_of(session.id):
+            taker = make_session_id(session.id, generation_of(session.id) + self.random.randrange(3))
+            self.propose(records.TakeOver(taker))
+            self.sessions.append(Session(taker, session.number))
+
+    def _repeat(self, _: Session) -> None:
+        """Logs a recent command again, as if its client had no answer."""
+        entry = self.random.choice(self.log.entries[-20:])
+        record = records.decode_record(records.decode_entry(entry)[1][0])
+        if isinstance(record, records.Command | records.CommandBatch) and record.type != TYPES["machine"]:
+            self.propose(record)
+
+    def _move(self, session: Session) -> None:
+        self.move()
+        if self.has(8):
+            own = self._register(session)
+            join = self.make_command(own, CATALOG_ID, Type.SESSION, SessionOp.JOIN, [session.number], b"")
+            self.propose(join._replace(sequence=0, acknowledged=0))
+
+    # --- Names and timers ---------------------------------------------------------------------------
+
+    def _fire(self, _: Session) -> None:
+        self.now_ms += self.random.choice([0, 0, 10, 10, 600, 600, 600, 5000, 5000, 5000, 40_000])
+        self.now_ms += 1_000_000 * (self.random.random() < 0.03)
+        # See old_rules.py for what a replay cannot reproduce if more timers are due than a record may fire.
+        may_cut = self.level >= LEVEL_OF_1_3 or TYPES["machine"] not in self.primitives
+        self.fire(self.random.choice([1, 5, 100, 100]) if may_cut else 1000)
+
+    def _choose_type(self) -> int:
+        return self.random.choice([one for one in TYPES.values() if self.has(OPERATIONS[one].level)])
+
+    def _open(self, _: Session) -> None:
+        """Opens a partition of a primitive from another slot."""
+        type_, asked = self._choose_type(), self.random.choice(self.arguments.numbers)
+        if not OPERATIONS[type_].has_class:
+            primitive = PrimitiveId(99, self.random.randint(1, self.log.applier.revision + 20))
+            self.propose(records.Open(SLOTS[1], primitive, 1, type_, asked, b""))
+
+    def _delete(self, _: Session) -> None:
+        """Deletes a partition, or ends the deletion of a partitioned primitive, as a leader does."""
+        part = self._choose_primitive()
+        if part is None or self.random.random() < 0.5:
+            self.propose(records.FinishDeletion(SLOT, self.random.choice(self.arguments.numbers)))
+        else:
+            self.propose(records.Delete(SLOT, PrimitiveId(SLOT, part.created), 0))
+
+    def _catalog(self, session: Session) -> None:
+        choose, type_ = self.random, self._choose_type()
+        name = f"{choose.randrange(3)}" + f" of {type_}" * (choose.random() < 0.8)
+        if choose.random() < 0.25:
+            self.catalog(session, CatalogOp.DELETE, ["", name, type_])
+        else:
+            config = choose.choice([None, None, None, b"", (3).to_bytes(8, "big")])
+            self.create(session, name, type_, choose.choice([0, 0, 0, 0, None, 2]), config)
+
+    # --- Calls --------------------------------------------------------------------------------------
+
+    def _choose_primitive(self, type_: int = 0) -> Part | None:
+        """Mostly stays with one type, so that calls meet the ids and tokens of recent answers."""
+        if self.random.random() < 0.1:
+            self._type = self._choose_type()
+        type_, applier = type_ or self._type, self.log.applier
+        known = self.primitives.get(type_, [])
+        live = [primitive for primitive in known if applier.has_partition(SLOT, primitive, 0)]
+        found = live[-2:] if self.random.random() < 0.97 else known
+        return Part(self.random.choice(found).revision, type_, 0, 0, [], b"") if found else None
+
+    def _choose_step(self, kind: int) -> Part | None:
+        part = self._choose_primitive()
+        if part is None or OPERATIONS[part.type].has_class:
+            return None
+        described = OPERATIONS[part.type]
+        operations = described.queries if kind == PartKind.QUERY else described.commands
+        op = self.random.choice([op for op, one in sorted(operations.items()) if self.is_usable(one)])
+        args, body = self.choose_arguments(operations[op])
+        return part._replace(op=op, kind=kind, args=args, body=body)
+
+    def is_usable(self, operation: Operation) -> bool:
+        if self.level >= LEVEL_OF_1_3:
+            return True
+        # ROWS shows the layout of rows, which a replay may change.
+        return self.has(operation.level_of([])) and operation.name != "ROWS"
+
+    def choose_arguments(self, operation: Operation) -> tuple[list[Any], bytes]:
+        while True:
+            args, body = self.arguments.of(operation)
+            if self.random.random() < 0.05:
+                args, body = self._damage(args, body)
+            if self.has(operation.level_of(args)):
+                return args, body
+
+    def _damage(self, args: list[Any], body: bytes) -> tuple[list[Any], bytes]:
+        """Returns the same with something that no release should accept."""
         choose, args = self.random, list(args)
         wrong = choose.choice([None, -1, 1 << 63, (1 << 64) - 1, 77, "text", b"", b"\3", [1], True, 0.5])
         if args and choose.random() < 0.7:
@@ -122,131 +215,71 @@ class Entries:
             body = choose.choice([b"", b"\1", body * 2])
         return args, body
 
-    # --- What happens -------------------------------------------------------------------------------
-
-    def run(self, steps: int) -> None:
-        for _ in range(steps):
-            self.step()
-
-    def step(self) -> None:
-        choose = self.random
-        if len(self.sessions) < 3:
-            self._register()
-            return
-        session, what = choose.choice(self.sessions), choose.random()
-        if what < 0.02:
-            self.sessions.remove(session)
-            end = encode_end_session(EndSession(session.id, session.number))
-            self._apply(end if choose.random() < 0.5 else encode_expire(Expire(session.id, session.number)))
-        elif what < 0.12:
-            self.now_ms += choose.choice([0, 10, 600, 5000, 5000, 1_000_000])
-            self._apply(encode_fire(Fire(choose.choice([1, 5, 100]))))
-        elif what < 0.14:
-            self._open()
-        elif what < 0.145:
-            self._apply(encode_close(Close(session.id, session.number)))
-        elif what < 0.155:
-            self._delete()
-        elif what < 0.16:
-            self._register()
-        elif what < 0.17:  # Its client has had no answer.
-            self._send(choose.choice(self.entries[-20:]))
-        elif what < 0.18:
-            number = max(1, session.sequences.get(SLOTS[0], 0) - choose.randrange(4))
-            op = choose.choice([SessionOp.NOOP, SessionOp.WITHDRAW, SessionOp.WITHDRAW, SessionOp.CANCEL])
-            args = [number] if op == SessionOp.WITHDRAW else []
-            self.command(session, CATALOG_ID, Type.SESSION, op, args, b"")
-        elif what < 0.28:
-            self._catalog(session)
-        else:
-            self._use(session)
-
-    def _register(self) -> None:
-        """Registers a client, or one that has a session once more."""
-        choose = self.random
-        known = choose.choice(self.sessions).id if len(self.sessions) > 2 else choose.randbytes(16)
-        count = choose.choice([1, 1, 2, 3]) | choose.choice([0, FOLLOWS_MOVES])
-        code, number, _ = self._apply(encode_register(Register(known, count, 10_000)))
-        if code == Code.OK and all(session.number != number for session in self.sessions):
-            self.sessions = [session for session in self.sessions if session.id != known]
-            self.sessions.append(Session(known, number))
-
-    def _open(self) -> None:
-        """Opens a partition of a primitive from another slot."""
-        type_ = self.random.choice(self.types)
-        primitive = PrimitiveId(SlotId(99), Revision(self.random.randrange(1, 100)))
-        asked = Revision(self.random.choice(self.arguments.numbers))
-        self._apply(encode_open(Open(SlotId(SLOTS[1]), primitive, 1, type_, asked, b"")))
-
-    def _delete(self) -> None:
-        """Deletes a partition, or ends the deletion of a partitioned primitive, as a leader does."""
-        revision = Revision(self.random.choice([number for number in self.arguments.numbers if number >= 0]))
-        if self.random.random() < 0.5:
-            self._apply(encode_finish_deletion(FinishDeletion(SlotId(SLOTS[0]), revision)))
-            return
-        here = [primitive for found in self.primitives.values() for primitive in found]
-        if here:
-            self._apply(encode_delete(Delete(SlotId(SLOTS[0]), self.random.choice(here), 0)))
-
-    def _catalog(self, session: Session) -> None:
-        choose, type_ = self.random, self.random.choice(self.types)
-        name = f"{choose.randrange(self.most)}"
-        if choose.random() < 0.7:
-            name += f" of {type_}"
-        if choose.random() < 0.2:
-            self.command(session, CATALOG_ID, Type.CATALOG, CatalogOp.DELETE, ["", name, type_], b"")
-            return
-        config = choose.choice([None, None, b"", (3).to_bytes(8, "big")])
-        partitions = choose.choice([0, 0, 0, None, 2])
-        args, body = create_arguments("", name, type_, partitions, config)
-        code, _, result = self.command(session, CATALOG_ID, Type.CATALOG, CatalogOp.CREATE, args, body)
-        if code == Code.OK and int.from_bytes(result[9:11], "big") == 0:
-            found = PrimitiveId(SlotId(SLOTS[0]), Revision(int.from_bytes(result[:8], "big")))
-            self.primitives.setdefault(result[8], []).append(found)
-
     def _use(self, session: Session) -> None:
-        choose = self.random
-        if not self.primitives:
+        part = self._choose_step(PartKind.COMMAND)
+        if part is None:
+            self.create(session, f"{self.random.randrange(3)} of {self._type}", self._type)
             return
-        type_ = choose.choice(sorted(self.primitives))
-        primitive = choose.choice(self.primitives[type_][-2:])
-        op = choose.choice(sorted(OPERATIONS[type_].commands))
-        operation = OPERATIONS[type_].commands[op]
-        args, body = self.arguments.of(operation)
-        if choose.random() < 0.1:
-            args, body = self._damaged(args, body)
-        if choose.random() < 0.1:
-            self._batch(session, primitive, type_, op, [(args, body), self.arguments.of(operation)])
-        else:
-            self.command(session, primitive, type_, op, args, body)
+        if self.random.random() < 0.1:
+            args, body = self.choose_arguments(OPERATIONS[part.type].commands[part.op])
+            part = part._replace(args=[part.args, args], body=[part.body, body])  # A batch.
+        self.send(session, part, self.random.randrange(1, 8))
 
-    def _batch(
-        self,
-        session: Session,
-        primitive: PrimitiveId,
-        type_: int,
-        op: int,
-        calls: list[tuple[list[Any], bytes]],
-    ) -> None:
-        slot = SLOTS[0]
-        first = session.sequences.get(slot, 0) + 1
-        session.sequences[slot] = first + len(calls) - 1
-        self._apply(
-            encode_batch(
-                CommandBatch(
-                    session.id,
-                    session.number,
-                    SlotId(slot),
-                    1,
-                    first,
-                    0,
-                    primitive,
-                    0,
-                    type_,
-                    op,
-                    (),
-                    [args for args, _ in calls],
-                    [body for _, body in calls],
-                )
+    def _call(self, session: Session) -> None:
+        machine = self._choose_primitive(TYPES["machine"])
+        if machine is None:
+            self.create(session, "seats", TYPES["machine"])
+            return
+        methods = ["book", "book", "free", "free_later", "keep", "fail"]
+        part, other = [
+            call(machine, self.random.choice(methods), self.random.choice("abc")) for _ in range(2)
+        ]
+        if self.random.random() < 0.1:
+            part = part._replace(args=[part.args, other.args], body=[part.body, other.body])
+        self.send(session, part)
+
+    # --- Transactions -------------------------------------------------------------------------------
+
+    def _choose_steps(self, *, across_groups: bool = False) -> list[Part]:
+        kinds = self.random.choices([PartKind.COMMAND, PartKind.QUERY, PartKind.GRANT], [3, 2, 1], k=3)
+        parts = [part for part in map(self._choose_step, kinds[self.random.randrange(3) :]) if part]
+        if across_groups and self.has(16) and self.random.random() < 0.2:
+            args = ["", f"{self.random.randrange(3)}", self._type]
+            parts.append(Part(NAME_LOOKUP, Type.CATALOG, CatalogOp.IS_ABSENT, PartKind.QUERY, args, b""))
+        return parts
+
+    def _transact(self, session: Session) -> None:
+        if parts := self._choose_steps():
+            self.transact(session, *parts)
+
+    def _prepare(self, session: Session) -> None:
+        if parts := self._choose_steps(across_groups=True):
+            prepared = self.prepare(session, *parts)
+            if self.log.outcomes[-1].answers[0][0] == Code.OK:
+                self.prepared.append(prepared)
+
+    def _commit(self, session: Session) -> None:
+        if parts := self._choose_steps(across_groups=True):
+            ticket = [self.epoch, self.log.applier.revision - self.random.choice([0, 0, 2])]
+            args = [self.next_number(), *ticket, *range(20, self.random.choice([20, 21, 23]))]
+            self.catalog(session, CatalogOp.COMMIT, args, encode_parts(parts))
+
+    def _finish(self, _: Session) -> None:
+        choose, what = self.random, self.random.random()
+        decided = sorted(self.log.applier.two_phase.decisions.get(SLOT, ()))
+        if what < 0.05:
+            self.node(*choose.choice([(NodeOp.PAUSE, b"backup", 500), (NodeOp.RESUME, b"backup")]))
+        elif what < 0.15:
+            attempt = choose.choice([bytes(24), *decided])
+            self.node(NodeOp.RESOLVE, SLOT, attempt, self.epoch, self.log.applier.revision)
+        elif what < 0.25 and decided:
+            self.node(NodeOp.FORGET, SLOT, body=b"".join(decided))
+        elif what < 0.35 and self.prepared:
+            self.node(
+                NodeOp.FINISH_ALL, SLOT, choose.random() < 0.8, body=b"".join(one[0] for one in self.prepared)
             )
-        )
+            self.prepared.clear()
+        elif self.prepared:
+            prepared = self.prepared.pop(choose.randrange(len(self.prepared)))
+            for _ in range(choose.choice([1, 1, 2])):
+                self.finish(prepared, commits=what < 0.85)

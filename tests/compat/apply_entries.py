@@ -1,8 +1,8 @@
-"""Applies entries as a release does, and tells what each came to. It works with every release's packages::
+"""Applies entries as a release does, and tells what each came to. It works with the last release too::
 
     PYTHONPATH=RELEASE python -P tests/compat/apply_entries.py
 
-Standard input has a list of entries by ``pickle``. Standard output gets the answers and the rows after each.
+Standard input has a list of entries by ``pickle``. Standard output gets the :class:`Outcome` of each.
 """
 
 from __future__ import annotations
@@ -10,8 +10,11 @@ from __future__ import annotations
 import pickle
 import sys
 from bisect import bisect_left, insort
-from importlib import import_module
-from typing import Any
+from collections.abc import Iterable
+from typing import Any, NamedTuple
+
+from quorate.primitives.host.applier import Applier
+from quorate.primitives.registry import machines
 
 SLOTS = (7, 8)
 
@@ -19,9 +22,11 @@ SLOTS = (7, 8)
 class MemoryRows:
     """Sorted rows in memory."""
 
-    def __init__(self) -> None:
-        self.rows: dict[bytes, bytes] = {}
-        self._keys: list[bytes] = []
+    def __init__(self, rows: dict[bytes, bytes] | None = None) -> None:
+        self.rows = dict(rows or {})
+        self.changes: dict[bytes, bytes | None] = {}
+        """The rows that have changed; None for a deleted row."""
+        self._keys = sorted(self.rows)
 
     def get(self, key: bytes) -> bytes | None:
         return self.rows.get(key)
@@ -34,11 +39,13 @@ class MemoryRows:
     def put(self, key: bytes, value: bytes) -> None:
         if key not in self.rows:
             insort(self._keys, key)
-        self.rows[key] = value
+        if self.rows.get(key) != value:
+            self.rows[key] = self.changes[key] = value
 
     def delete(self, key: bytes) -> None:
         if self.rows.pop(key, None) is not None:
             del self._keys[bisect_left(self._keys, key)]
+            self.changes[key] = None
 
     def write(self, prefix: bytes, rows: dict[bytes, bytes | None]) -> None:
         for key, value in rows.items():
@@ -52,31 +59,32 @@ class MemoryRows:
             self.delete(key)
 
 
-def modules() -> tuple[Any, Any]:
-    """Those of the release that have the applier and the types. In the first one they lie elsewhere."""
-    try:
-        return import_module("primitives.applier"), import_module("primitives.registry")
-    except ModuleNotFoundError:
-        return import_module("quorate.primitives.host.applier"), import_module("quorate.primitives.registry")
+class Outcome(NamedTuple):
+    """All that an entry does."""
+
+    answers: list[bytes | None]
+    deferred: list[tuple[int, int, int, bytes]]
+    ended: list[int]
+    revision: int
+    changes: dict[bytes, bytes | None]
 
 
 class Replica:
     """A replica in memory, which writes its state after each entry."""
 
-    def __init__(self, **options: Any) -> None:
+    def __init__(self, slots: Iterable[int] = SLOTS, **options: Any) -> None:
         self.rows = MemoryRows()
-        applier, registry = modules()
-        self.applier = applier.Applier(1, self.rows, registry.machines(), **options)
-        self.applier.initialize(SLOTS)
+        self.applier = Applier(1, self.rows, machines(), **options)
+        self.applier.initialize(slots)
 
-    def apply(self, entry: bytes) -> tuple[Any, ...]:
-        """Returns the answers, the deferred replies, the ended sessions and the rows."""
+    def apply(self, entry: bytes) -> Outcome:
         applied = self.applier.apply(entry)
         self.applier.flush(self.rows)
-        return applied[0], applied[1], applied[2], dict(self.rows.rows)
+        changes, self.rows.changes = self.rows.changes, {}
+        return Outcome(applied.answers, applied.deferred, applied.ended, self.applier.revision, changes)
 
 
 if __name__ == "__main__":
     replica = Replica()
-    outcomes = [replica.apply(entry) for entry in pickle.load(sys.stdin.buffer)]
+    outcomes = [tuple(replica.apply(entry)) for entry in pickle.load(sys.stdin.buffer)]
     sys.stdout.buffer.write(pickle.dumps(outcomes))
