@@ -9,6 +9,9 @@ import pytest
 from quorate.primitives.errors import Code
 from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.host.partitions.draining import CHECK_MS, TIMEOUTS_WAITED
+from quorate.primitives.host.partitions.idling import NAMES_PER_SLICE
+from quorate.primitives.levels import LEVEL_MIN
+from quorate.primitives.replicated.old_rules import OldRules
 from quorate.primitives.types.election import machine as election_machine
 from quorate.primitives.types.lock import machine as lock_machine
 from quorate.primitives.types.map import machine as map_machine
@@ -17,6 +20,7 @@ from quorate.primitives.wire.codec import encode_key, encode_value
 from quorate.primitives.wire.ids import CATALOG_ID, PrimitiveId
 from quorate.primitives.wire.limits import HISTORY_AGE_MS, IDLE_CHECK_INTERVAL_MS, LOCK_IDLE_MS
 from quorate.primitives.wire.records import U64, Answer, Type
+from quorate.shards.storage.migrations.replay import raise_group
 from tests.helpers.local_group import Group, Session, create
 
 LOCK, MAP = lock_machine.LockMachine.TYPE, map_machine.MapMachine.TYPE
@@ -107,6 +111,20 @@ def test_a_lock_stays_while_it_is_used_and_costs_no_timer_while_it_is_held(type:
     assert not knows(group, lock.id)
     assert lock.take().answer == Answer(Code.UNKNOWN_PRIMITIVE, group.applier.revision, b"")
     assert group.open(lock.id, type, slot=lock.slot).code == Code.UNKNOWN_PRIMITIVE
+
+
+def test_locks_without_idle_timers_go_after_a_migration() -> None:
+    group = Group()
+    group.applier.context.old, group.entry_level = OldRules(ignores_holders=True), 7
+    who = Session(group)
+    idle = [Named(who, LOCK, f"order-{number}") for number in range(NAMES_PER_SLICE + 1)]
+    kept = [Named(who, LOCK).take(), Named(who, MAP, "map")]
+    group.reload()
+    assert group.applier.next_deadline_ms is None
+    raise_group(group.applier, LEVEL_MIN)
+    group.settle()
+    pass_time(group, IDLE_CHECK_INTERVAL_MS + LOCK_IDLE_MS)
+    assert [one for one in idle + kept if knows(group, one.id)] == kept
 
 
 @pytest.mark.parametrize("type", GIVE)

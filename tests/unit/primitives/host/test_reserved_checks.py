@@ -4,6 +4,9 @@ import pytest
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.partitions.catalog import CatalogOp
+from quorate.primitives.host.rows.layout import HostTable, host_prefix
+from quorate.primitives.host.two_phase.prepared_row import decode_prepared, encode_prepared
+from tests.helpers.local_group import SLOT
 from tests.helpers.two_phase_stage import ONE, OTHER, K, Stage
 
 
@@ -47,6 +50,17 @@ def test_readers_share_a_reservation():
     assert stage.catalog(CatalogOp.TRANSACT, [], [check], stage.bob).code == Code.OK
     assert finish().code == Code.OK
     assert stage.send(write).code == Code.OK
+
+
+def test_steps_that_were_prepared_at_an_old_level_take_effect():
+    stage = Stage("map")
+    finish = stage.prepare(stage.part("map", "PUT", K, body=ONE))
+    table = host_prefix(SLOT, HostTable.RESERVATION)
+    ((key, row),) = [item for item in stage.group.state().items() if item[0].startswith(table)]
+    stage.group.rows.put(key, encode_prepared(decode_prepared(row)._replace(level=14)))
+    stage.group.reload()
+    assert finish().code == Code.OK
+    assert stage.send(stage.part("map", "GET", K)).result.endswith(ONE)
 
 
 def test_an_entry_expires_only_after_its_last_reader():
