@@ -1,14 +1,7 @@
-"""Applies entries as a release does, and tells what each came to. It works with the last release too::
-
-    PYTHONPATH=RELEASE python -P tests/compat/apply_entries.py
-
-Standard input has a list of entries by ``pickle``. Standard output gets the :class:`Outcome` of each.
-"""
+"""A replica in memory that tells all that each entry does. It works with the last release's packages too."""
 
 from __future__ import annotations
 
-import pickle
-import sys
 from bisect import bisect_left, insort
 from collections.abc import Iterable
 from typing import Any, NamedTuple
@@ -82,9 +75,3 @@ class Replica:
         self.applier.flush(self.rows)
         changes, self.rows.changes = self.rows.changes, {}
         return Outcome(applied.answers, applied.deferred, applied.ended, self.applier.revision, changes)
-
-
-if __name__ == "__main__":
-    replica = Replica()
-    outcomes = [tuple(replica.apply(entry)) for entry in pickle.load(sys.stdin.buffer)]
-    sys.stdout.buffer.write(pickle.dumps(outcomes))

@@ -10,8 +10,9 @@ import trio
 from quorate import connect
 from quorate.bench.harness.nodes.cluster import NAMES as NODES
 from quorate.primitives.host.requests import NAMES, OPERATIONS
+from quorate.primitives.levels import LEVEL_MIN
 from tests.compat.every_operation import TYPES, EveryOperation
-from tests.compat.former import RELEASES
+from tests.compat.former import LEVELS, RELEASES
 from tests.compat.upgrading import change, upgrade
 from tests.helpers.devprocess import CODE
 from tests.helpers.nodeprocess import Cluster, a_cluster
@@ -56,7 +57,7 @@ async def use(cluster: Cluster, seed: int) -> EveryOperation:
         return used
 
 
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", [release for release in RELEASES if LEVELS[release] >= LEVEL_MIN])
 def test_replicas_stay_equal_through_an_upgrade_whatever_is_used(
     tmp_path: Path, releases: list[Path], release: str
 ) -> None:
