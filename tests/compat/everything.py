@@ -1,17 +1,14 @@
 """A program that uses every handle, by calls that all releases since a58100e have.
 
     python -P tests/compat/everything.py write URL      # then `read URL`, perhaps by another release
-    python -P tests/compat/everything.py leave DIRECTORY
 
 ``write`` fills the cluster, and replaces the entries of the map :data:`SHARED`. ``read`` checks the contents.
-``leave`` fills the directory of an embedded node and kills itself, so that the directory also has sessions
-that hold locks.
+``store_format_3`` and ``store_format_4`` have the effects of :func:`write` and :func:`hold`.
 """
 
 from __future__ import annotations
 
 import os
-import signal
 import sys
 from datetime import UTC, datetime
 from typing import Any, Final
@@ -113,15 +110,10 @@ async def hold(client: quorate.Client) -> None:
     await client.map("brief").put("k", 1, ttl=0.5)
 
 
-async def main(what: str, where: str) -> None:
+async def main(what: str, url: str) -> None:
     """Runs the program."""
     assert str(quorate.__file__).startswith(os.environ["PYTHONPATH"]), quorate.__file__
-    if what == "leave":
-        async with quorate.embedded(where, groups=2, session_timeout=3600) as client:
-            await write(client)
-            await hold(client)
-            os.kill(os.getpid(), signal.SIGKILL)
-    async with quorate.connect(where) as client:
+    async with quorate.connect(url) as client:
         if what == "write":
             await write(client)
             await replace(client)

@@ -1,43 +1,15 @@
-"""Fills the directory of an embedded node with what level 7 added, and dies:
+"""Checks ``store_level_7``, an embedded node's directory.
 
-    python -P tests/compat/state_of_level_7.py DIRECTORY
-
-That is a work queue with limits and tasks that end, a map whose entry counts members, and primitives that
-lie together, with a transaction that took effect and one that did not.
+It has a work queue with two tasks, of which the rate permits one more, and a map whose entry counts members.
+Co-located primitives had a transaction that took effect, and one that did not.
 """
 
 from __future__ import annotations
 
-import os
-import signal
-import sys
-from contextlib import suppress
-
-import trio
-
 import quorate
 
 
-async def fill(client: quorate.Client) -> None:
-    """Leaves two tasks, of which the rate permits one more."""
-    jobs, parts = client.work_queue("jobs"), client.map("parts")
-    await jobs.submit_many(["purged"] * 3)
-    await jobs.clear(waiting_only=True)
-    await jobs.set_limits(rate=1, per=1_000_000, burst=3, running=5)
-    await jobs.submit_many(["a", "b", "c", "d"], ttl=1_000_000)
-    await jobs.complete_many(await jobs.take_many(2))
-    for member in ("north", "south", "north"):
-        await parts.add_once("report", member, ttl=1000)
-    await parts.set_ttl("report", None)
-    shop = client.together("shop 17")
-    stock, audit = shop.counter("stock"), shop.log("audit")
-    await shop.transact((stock.add, 5), (audit.append, "delivered"), (stock.get,))
-    with suppress(quorate.NotApplied):
-        await shop.transact((audit.append, "sold"), (stock.compare_and_set, 9, 8))
-
-
 async def check(client: quorate.Client) -> None:
-    """Checks what :func:`fill` has left."""
     jobs, parts = client.work_queue("jobs"), client.map("parts")
     assert await jobs.limits() == quorate.WorkLimits(1, 1_000_000, 3, 5)
     assert [task.value async for task in jobs.tasks()] == ["c", "d"]
@@ -46,14 +18,3 @@ async def check(client: quorate.Client) -> None:
     assert await parts.add_once("report", "west") == quorate.Added(True, 3)
     shop = client.together("shop 17")
     assert await shop.transact((shop.counter("stock").get,), (shop.log("audit").size,)) == (5, 1)
-
-
-async def main(directory: str) -> None:
-    """Fills the directory."""
-    async with quorate.embedded(directory, groups=2) as client:
-        await fill(client)
-        os.kill(os.getpid(), signal.SIGKILL)
-
-
-if __name__ == "__main__":
-    trio.run(main, sys.argv[1])

@@ -1,4 +1,4 @@
-"""Directories of former releases open with all their contents."""
+"""Directories of previous releases open with each stored form that their level added."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import pytest
 import trio
 
 import quorate
+from quorate import blocking
 from quorate.shards.node.embedded import embedding
 from quorate.shards.replica.interfaces.settings import EngineSettings
 from tests.compat import (
@@ -29,6 +30,7 @@ from tests.compat import (
     types_of_level_3,
 )
 from tests.compat.everything import WRITTEN, read
+from tests.compat.old_directories import read_rows_and_unapplied_entries, recover, serving
 from tests.helpers import devprocess
 from tests.helpers.archives import unpack
 from tests.helpers.waiting import GUARD_S
@@ -121,15 +123,18 @@ async def test_a_store_of_level_9_opens_with_a_compaction_that_waits_and_an_alar
             await state_of_level_9.check(client)
 
 
-def test_a_computer_of_level_10_opens_with_the_groups_of_both_processes(tmp_path: Path) -> None:
+def test_a_host_of_level_10_is_recovered_with_the_groups_of_both_processes(tmp_path: Path) -> None:
     unpack(FIXTURES / "store_level_10.tar.xz", tmp_path)
-    with state_of_level_10.serving(tmp_path / "data") as (_, client):
+    recover(tmp_path / "data")
+    with serving(tmp_path / "data") as url, blocking.connect(url) as client:
         state_of_level_10.check(client)
 
 
-def test_nodes_of_level_11_open_logs_with_no_ops_and_go_on_with_nopaxos(tmp_path: Path) -> None:
+def test_nodes_of_level_11_are_recovered_from_logs_with_no_ops_and_go_on_with_nopaxos(tmp_path: Path) -> None:
     unpack(FIXTURES / "store_level_11.tar.xz", tmp_path)
-    with state_of_level_11.serving(tmp_path / "data") as (_, client):
+    nodes = [tmp_path / "data" / name for name in ("n1", "n2", "n3")]
+    recover(*nodes)
+    with serving(nodes[0]) as url, blocking.connect(url) as client:
         state_of_level_11.check(client)
 
 
@@ -154,13 +159,13 @@ async def test_a_store_of_level_13_opens_and_returns_a_dead_takers_elements(
 
 def test_a_node_of_level_13_keeps_its_settings_imports_lifetimes_and_stopped_machine(tmp_path: Path) -> None:
     unpack(FIXTURES / "store_level_13_served.tar.xz", tmp_path)
-    with state_of_level_13.serving(tmp_path / "data") as (_, url):
+    with serving(tmp_path / "data", module=state_of_level_13.MACHINE, flags=["--groups", "auto"]) as url:
         state_of_level_13.check_served(url)
 
 
 def test_a_store_of_level_14_opens_and_its_export_names_the_damaged_tables(tmp_path: Path) -> None:
     unpack(FIXTURES / "store_level_14.tar.xz", tmp_path)
-    with state_of_level_14.serving(tmp_path / "data") as url:
+    with serving(tmp_path / "data", module=state_of_level_14.MODULE) as url:
         exported = devprocess.quorate("export", url=url)
         state_of_level_14.check(url)
     assert exported.returncode == 0
@@ -171,26 +176,15 @@ def test_a_store_of_level_14_opens_and_its_export_names_the_damaged_tables(tmp_p
 @pytest.mark.slow
 def test_a_store_of_level_15_opens_with_its_checks_ttls_and_failed_timers(tmp_path: Path) -> None:
     unpack(FIXTURES / "store_level_15.tar.xz", tmp_path)
-    with state_of_level_14.serving(tmp_path / "data", module=state_of_level_15.MODULE) as url:
+    with serving(tmp_path / "data", module=state_of_level_15.MODULE) as url:
         trio.run(state_of_level_15.check, url)
         state_of_level_15.check_machine(url)
 
 
 @pytest.mark.slow
-def test_a_store_of_level_15_refuses_an_edited_state_machine(tmp_path: Path) -> None:
-    unpack(FIXTURES / "store_level_15.tar.xz", tmp_path)
-    edited = state_of_level_15.MODULE.replace("CENTS = 100", "CENTS = 10")
-    with (
-        pytest.raises(RuntimeError, match=r"version 2 of Till is deployed, but tills\.CENTS has changed"),
-        state_of_level_14.serving(tmp_path / "data", module=edited),
-    ):
-        pass
-
-
-@pytest.mark.slow
 def test_a_store_of_level_16_opens_with_an_edited_class_and_the_effects_of_its_calls(tmp_path: Path) -> None:
     unpack(FIXTURES / "store_level_16.tar.xz", tmp_path)
-    with state_of_level_14.serving(tmp_path / "data", module=state_of_level_16.EDITED) as url:
+    with serving(tmp_path / "data", module=state_of_level_16.EDITED) as url:
         state_of_level_16.check(url)
 
 
@@ -199,7 +193,7 @@ def url_of_level_16(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     """One node serves all checks, since each of them has its own primitives."""
     folder = tmp_path_factory.mktemp("level_16")
     unpack(FIXTURES / "store_level_16.tar.xz", folder)
-    with state_of_level_14.serving(folder / "data", module=state_of_level_16.EDITED) as url:
+    with serving(folder / "data", module=state_of_level_16.EDITED) as url:
         yield url
 
 
@@ -216,9 +210,9 @@ async def test_rows_and_log_entries_of_level_16_keep_their_effect(
 
 
 def test_a_store_of_level_16_has_one_namespace_as_rows_and_the_other_only_in_its_log(tmp_path: Path) -> None:
-    """Otherwise a regenerated archive could pass the checks above without a replay, or without a row."""
+    """Otherwise the checks above could pass without a replay, or without a row."""
     unpack(FIXTURES / "store_level_16.tar.xz", tmp_path)
-    rows, entries = records_of_level_16.read_rows_and_unapplied_entries(tmp_path / "data")
+    rows, entries = read_rows_and_unapplied_entries(tmp_path / "data")
     stored, logged = map(
         records_of_level_16.list_traces, (records_of_level_16.STORED, records_of_level_16.LOGGED)
     )

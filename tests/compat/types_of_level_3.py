@@ -1,18 +1,11 @@
-"""Fills the directory of an embedded node with a primitive of each type that level 3 added, and dies:
+"""Writes and reads a primitive of each type that ``store_level_3`` and the journals' fixtures hold.
 
-    python -P tests/compat/types_of_level_3.py DIRECTORY
-
-Part of what sessions can hold is held, so the directory also has the rows of holders and members.
+Part of what sessions can hold is held, so the fixtures also have the rows of holders and members.
 """
 
 from __future__ import annotations
 
-import os
-import signal
-import sys
 from typing import Any, Final
-
-import trio
 
 import quorate
 from quorate.bench.verify.workloads.machine import Tally
@@ -85,16 +78,3 @@ async def read(client: quorate.Client) -> dict[str, Any]:
         "tree": [item async for item in tree.nodes("/")],
         "machine": await client.machine("machine").ask("total"),
     }
-
-
-async def main(directory: str) -> None:
-    """Fills the directory."""
-    async with quorate.embedded(directory, groups=2, session_timeout=3600, machines=MACHINES) as client:
-        await fill(client)
-        found = await read(client)
-        assert found == WRITTEN, found
-        os.kill(os.getpid(), signal.SIGKILL)
-
-
-if __name__ == "__main__":
-    trio.run(main, sys.argv[1])
