@@ -165,11 +165,11 @@ def _answers_evicted_at_the_cap(patch: Patch) -> None:
 def _repeated_registration_counts_again(patch: Patch) -> None:
     register = SessionTable.register
 
-    def doubling(self: SessionTable, record: Register, revision: int, level: int) -> Any:
+    def doubling(self: SessionTable, record: Register, revision: int, ignores_holders: bool) -> Any:
         present: Session | None = self._by_id.get(record.session_id)
         if present is not None and present.count == record.count:
             record = record._replace(count=record.count + 1)
-        return register(self, record, revision, level)
+        return register(self, record, revision, ignores_holders)
 
     patch.setattr(SessionTable, "register", doubling)
 

@@ -207,7 +207,7 @@ def _lease_confirmed_for_frozen_slots(patch: Patch) -> None:
 @mutation(
     "slots-never-join",
     "A client sends no JOIN for a slot that has moved.",
-    rule="only a fault takes a lock away",
+    rule="a new command is never taken for a retry",
     suites=("returning",),
 )
 def _slots_never_join(patch: Patch) -> None:

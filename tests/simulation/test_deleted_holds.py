@@ -9,14 +9,12 @@ import pytest
 import trio
 
 from quorate.ops.cli.common import administer
-from quorate.primitives.errors import SessionLost
+from quorate.primitives.errors import Overloaded, SessionLost
 from quorate.primitives.handles.handle import Handle
 from quorate.primitives.handles.holding import Held
-from quorate.primitives.replicated.old_rules import FEW_ANSWERS_MAX
 from quorate.primitives.types.election.handle import Deposed
 from quorate.router.client import holds
 from quorate.router.client.client import Client
-from quorate.router.session.settings import SessionSettings
 from quorate.router.slots import slot_of_name
 from tests.helpers.quiet_streams import TIMEOUT_S, Story, tell
 
@@ -271,7 +269,7 @@ def test_a_holder_of_many_locks_in_one_slot_can_acquire_more() -> None:
     async def story(world: Story) -> None:
         (client,) = await world.clients(1)
         shop = client.together("shop")
-        for number in range(FEW_ANSWERS_MAX):
+        for number in range(1024):
             await shop.lock(f"lock {number}").acquire()
         await trio.sleep(2)  # The holder attends.
         assert await shop.lock("one more").try_acquire() is not None
@@ -300,9 +298,12 @@ def test_a_holder_is_told_while_as_many_of_its_calls_wait_as_may() -> None:
     async def story(world: Story) -> None:
         holder, other = await world.clients(2)
         grant = await holder.lock("it").acquire()
-        for _ in range(SessionSettings().former_deferred_max):
+        limit = holder._core.settings.deferred_max = 100
+        for _ in range(limit):
             world.tasks.start_soon(holder.lock("it").acquire)
         await trio.sleep(1)
+        with pytest.raises(Overloaded):
+            await holder.lock("it").acquire()
         await other.lock("it").delete()
         await trio.sleep(TOLD_S)
         assert grant.lost

@@ -11,7 +11,7 @@ from quorate.primitives.errors import SessionLost
 from quorate.primitives.wire.ids import GroupId
 from quorate.primitives.wire.records import Unsent, encode_unsent
 from quorate.router.slots import slot_of_name
-from quorate.shards.replica.group.undelivered import takes_element
+from quorate.shards.replica.group.undelivered import MARKS_PER_RECORD, takes_element
 from quorate.shards.replica.interfaces.requests import NO_REPLY
 from quorate.shards.replica.system.records import begin_move_record, create_group_record
 from tests.helpers.chance import TIMES
@@ -304,7 +304,7 @@ def test_a_mark_has_no_effect_on_a_take_that_is_executed_after_it():
 
 
 def test_any_number_of_elements_returns():
-    scene, elements = Scene(), list(range(1100))
+    scene, elements = Scene(), list(range(17 * MARKS_PER_RECORD))
     scene.take(len(elements))
     scene.run(SETTLED_MS)
     scene.inside.die()
