@@ -3112,13 +3112,8 @@ class Machine(Handle):
         timeout: Duration | None = None
     ) -> Any:
         """Returns the result of the query with this name, or None if the machine does not exist. Raises
-        UpgradeNeeded if the machine runs an older version than ``kind``, and ``kind`` is declared with
-        ``version=``. With ``auto_upgrade``, the call upgrades the machine instead of raising, which needs
-        the right to write.
-
-        A query may answer from an older version's rows if ``kind`` lacks ``version=``, or if it is the
-        first class with that keyword and the node does not have it yet. So deploy the nodes before the
-        clients.
+        UpgradeNeeded if the machine runs an older version than ``kind``. With ``auto_upgrade``, the call
+        upgrades the machine instead of raising, which needs the right to write.
         """
         return self._call(timeout, "ask", query, *arguments, read=read, auto_upgrade=auto_upgrade)
 
