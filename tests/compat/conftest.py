@@ -25,3 +25,9 @@ def former(releases: list[Path]) -> Path:
 def release_1_2(releases: list[Path]) -> Path:
     """That of the last release whose replicas all run a state machine's calls."""
     return releases[RELEASES.index(VERSIONS["1.2"])]
+
+
+@pytest.fixture(scope="session")
+def last_release(releases: list[Path]) -> Path:
+    """That of the last one."""
+    return releases[-1]

@@ -15,7 +15,6 @@ from io import BytesIO
 from pathlib import Path
 from typing import Final
 
-from quorate.primitives.levels import LEVEL
 from tests.helpers.archives import unpack
 
 ROOT: Final = Path(__file__).resolve().parents[2]
@@ -37,8 +36,6 @@ RELEASES: Final = tuple(LEVELS)
 """The first one's clients and nodes state no range of versions."""
 VERSIONS: Final = {"1.0": "16af584d", "1.1": "09598317", "1.2": "6ef6b1d1", "1.3": "a60e13cd3"}
 """The releases that have a version number."""
-BELOW_LEVEL: Final = tuple(release for release, level in LEVELS.items() if level < LEVEL)
-"""The releases that do not know today's feature level."""
 ON_DATABASE: Final = "e0cc8e42"
 """The last release whose journal in PostgreSQL has format 1."""
 PACKAGES: Final = ("quorate", "ops", "shards", "router", "raftgroup", "primitives")

@@ -10,6 +10,7 @@ import pytest
 
 from quorate.bench.harness.nodes.cluster import NAMES
 from quorate.bench.harness.nodes.process import NodeProcess
+from quorate.bench.holding import change_groups
 from quorate.bench.verify.holding.holders import Holders
 from quorate.primitives.levels import LEVEL, LEVEL_MIN
 from tests.compat.upgrading import Counting, change, upgrade, use_every_handle
@@ -17,7 +18,6 @@ from tests.helpers.chance import SEED
 from tests.helpers.devprocess import CODE, free_port, quorate
 from tests.helpers.nodeprocess import Cluster, a_cluster, refused
 from tests.helpers.waiting import GUARD_S, wait_until
-HOLDING_IMPORT
 
 pytestmark = pytest.mark.cluster
 

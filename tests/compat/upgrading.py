@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from quorate import QuorateError, blocking
-from tests.helpers.devprocess import ROOT, environment, quorate
+from tests.helpers.devprocess import CODE, ROOT, environment, quorate
 from tests.helpers.nodeprocess import Cluster
 from tests.helpers.waiting import GUARD_S, wait_until
 
@@ -35,8 +35,8 @@ def change(cluster: Cluster, name: str, code: Path) -> None:
     cluster.wait_until_ready(name)
 
 
-def upgrade(cluster: Cluster) -> tuple[int, str]:
-    done = quorate("cluster", "upgrade", "-w", "simple", url=cluster.url("n1"))
+def upgrade(cluster: Cluster, code: Path = CODE) -> tuple[int, str]:
+    done = quorate("cluster", "upgrade", "-w", "simple", url=cluster.url("n1"), code=code)
     return done.returncode, done.stdout + done.stderr
 
 
