@@ -163,9 +163,7 @@ print(json.dumps(sorted(sold.items())))
 
 
 @pytest.mark.parametrize("module", [MODULE, SLOW_MODULE], ids=["as fast", "slower"])
-def test_logged_calls_and_timers_of_a_state_machine_take_effect_once_in_order(
-    tmp_path, calls_in_a_tail, module
-):
+def test_logged_calls_and_timers_take_effect_once_in_order(tmp_path, calls_in_a_tail, module):
     original, sold = calls_in_a_tail
     data = shutil.copytree(original, tmp_path / "data")
     with serving(data, module=module) as url, blocking.connect(url) as client:

@@ -41,6 +41,7 @@ from quorate.shards.runtime.peers.membership import (
     JoinRequest,
     decode_admission,
     encode_join_request,
+    find_mixed_release_refusal,
 )
 from quorate.shards.runtime.process.config import Address, NodeRemoved, StartError, format_host_port
 
@@ -139,6 +140,8 @@ async def _exchange_join_frames(
             if is_too_old(theirs):
                 return Refusal(RefusalCode.PEER_TOO_OLD, describe_old_release(theirs.name))
             on_welcome(theirs)
+            if (objection := find_mixed_release_refusal(hello, [theirs])) is not None:
+                return objection  # A member with release 1.3 would admit this node.
             frames.set_size_limit(FOUNDING_BYTES_MAX)
             link.send(encode_peer_frame(PeerFrameKind.JOIN, encode_join_request(request)))
             kind, payload = await frames.next()
