@@ -1,34 +1,36 @@
-"""Clients and nodes of the former release work together with current ones."""
+"""Clients and nodes of release 1.3 work together with current ones."""
 
 from __future__ import annotations
 
 import contextlib
 import re
 from collections.abc import Iterator
-from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
 import trio
 
-from quorate import UpgradeNeeded, connect
+from quorate import connect
 from quorate.bench.harness.nodes.cluster import NAMES
 from quorate.bench.harness.nodes.process import NodeProcess
-from quorate.primitives.levels import LEVEL
+from quorate.primitives.levels import LEVEL, LEVEL_MIN
 from quorate.primitives.version import VERSION
 from quorate.primitives.wire.codec import encode_key
-from quorate.shards.frontends.grpc.wire.status import Status
 from tests.compat.everything import REPLACED, SHARED
-from tests.compat.former import ON_DATABASE, take_former_release
+from tests.compat.former import RELEASES, VERSIONS
 from tests.compat.small_client import COUNTER_TYPE, MAP_TYPE, SmallClient
 from tests.compat.upgrading import use_every_handle
 from tests.helpers.devprocess import CODE, free_port, quorate
-from tests.helpers.etcd_client import EtcdClient, Refused
 from tests.helpers.nodeprocess import Cluster, a_cluster
-from tests.helpers.waiting import GUARD_S, wait_until
+from tests.helpers.waiting import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("releases")]
+
+
+@pytest.fixture(scope="module")
+def last(releases: list[Path]) -> Path:
+    return releases[RELEASES.index(VERSIONS["1.3"])]
 
 
 def use_the_command_line(url: str, code: Path) -> None:
@@ -37,7 +39,7 @@ def use_the_command_line(url: str, code: Path) -> None:
     assert (done.returncode, done.stdout, done.stderr) == (0, "done\n", "")
 
 
-def test_todays_client_and_command_line_work_at_a_former_node(tmp_path: Path, former: Path) -> None:
+def test_todays_client_and_command_line_work_at_a_former_node(tmp_path: Path, last: Path) -> None:
     port = free_port(1)
     node = NodeProcess(
         [
@@ -53,81 +55,22 @@ def test_todays_client_and_command_line_work_at_a_former_node(tmp_path: Path, fo
             f"127.0.0.1:{port + 100}",
         ],
         tmp_path / "errors",
-        code=former,
+        code=last,
     )
     try:
         node.wait_until_ready()
         url = f"quorate://127.0.0.1:{port}"
         use_every_handle("write", url, CODE)
         use_the_command_line(url, CODE)
-        trio.run(use_what_came_later, url)
     finally:
         node.end()
-
-
-def puts(client: EtcdClient, key: bytes, value: bytes) -> bool:
-    """Puts a value. Returns whether the node serves clients of etcd."""
-    try:
-        client.ask("Put", key=key, value=value)
-    except Refused as refused:
-        assert refused.status == Status.UNAVAILABLE
-        return False
-    return True
-
-
-def test_a_node_serves_clients_of_etcd_once_its_cluster_is_upgraded(tmp_path: Path, former: Path) -> None:
-    port = free_port(1)
-    url, address = f"quorate://127.0.0.1:{port}", f"127.0.0.1:{port + 300}"
-    common = [
-        "--name",
-        "n1",
-        "--data",
-        str(tmp_path / "n1"),
-        "--listen",
-        f"127.0.0.1:{port}",
-        "--peer",
-        f"127.0.0.1:{port + 100}",
-    ]
-    node = NodeProcess([*common, "--groups", "2"], tmp_path / "errors", code=former)
-    try:
-        node.wait_until_ready()
-    finally:
-        node.end()
-    node = NodeProcess([*common, "--etcd", address], tmp_path / "errors")
-    try:
-        node.wait_until_ready()
-        with EtcdClient(address, GUARD_S) as client:
-            with pytest.raises(Refused, match="run `quorate cluster upgrade`"):
-                client.ask("Put", key=b"k", value=b"v")
-            # Patroni refuses nodes with a lower term than it has seen, and earlier releases tell 1.
-            assert client.ask("MemberList")["header"]["raft_term"] == 1
-            done = quorate("cluster", "upgrade", url=url)
-            assert done.returncode == 0, done.stderr
-            wait_until(lambda: quorate("primitive", "info", "etcd", url=url).returncode == 0)
-            wait_until(lambda: puts(client, b"k", b"v"))
-            assert client.values(b"k") == [b"v"]
-            assert client.ask("MemberList")["header"]["raft_term"] > 1
-    finally:
-        node.end()
-
-
-async def use_what_came_later(url: str) -> None:
-    """Uses types, operations and arguments that the first release does not have. Each error says so."""
-    async with connect(url) as client:
-        for call in (
-            partial(client.work_queue("jobs").submit, "job"),
-            client.semaphore("later", permits=1).acquire,
-            client.lock("delayed", delay=1.0).acquire,
-        ):
-            with pytest.raises(UpgradeNeeded, match=r"older release.*quorate cluster upgrade"):
-                await call()
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory, former: Path) -> Iterator[Cluster]:
-    """Three nodes, the first of the former release."""
+def cluster(tmp_path_factory: pytest.TempPathFactory, last: Path) -> Iterator[Cluster]:
+    """Three nodes, the first of release 1.3."""
     with a_cluster(tmp_path_factory.mktemp("data"), groups=2) as running:
-        running.start("n1", code=former)
+        running.start("n1", code=last)
         running.start("n2", "n3")
         running.wait_until_ready("n1", "n2", "n3")
         yield running
@@ -135,8 +78,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory, former: Path) -> Iterator[
 
 def share_dicts(cluster: Cluster) -> list[str]:
     """Puts dicts with the current client, for another one to replace, and returns their keys. They are in the
-    second group, whose leader, the second node, is current: leaders of the former release do not ignore the
-    order of dicts' keys."""
+    second group, whose leader, the second node, is current."""
     with contextlib.closing(SmallClient([("127.0.0.1", cluster.port + 1)])) as client:
         shared = client.create(SHARED, MAP_TYPE, 16)
         slots = {str(key): client.place(shared, encode_key(str(key)))[0] for key in range(32)}
@@ -160,16 +102,16 @@ def shared(cluster: Cluster) -> dict[Any, Any]:
     return trio.run(get)
 
 
-def test_a_former_client_and_command_line_work_at_todays_nodes(former: Path, cluster: Cluster) -> None:
+def test_a_former_client_and_command_line_work_at_todays_nodes(last: Path, cluster: Cluster) -> None:
     keys = share_dicts(cluster)
-    use_every_handle("write", cluster.url("n2"), former)
+    use_every_handle("write", cluster.url("n2"), last)
     assert keys
     assert shared(cluster) == dict.fromkeys(keys, REPLACED)
     use_every_handle("read", cluster.url("n1"), CODE)
-    use_the_command_line(cluster.url("n3"), former)
+    use_the_command_line(cluster.url("n3"), last)
 
 
-def test_replicas_of_both_releases_are_alike(former: Path, cluster: Cluster) -> None:
+def test_replicas_of_both_releases_are_alike(cluster: Cluster) -> None:
     status = cluster.status("--hashes", name="n2")
     assert not status["hashes_missing"]
     hashes = {(replica["group"], replica["hash"]) for replica in status["hashes"]}
@@ -185,14 +127,16 @@ def test_status_tells_which_nodes_run_an_older_release_and_whether_their_replica
     assert done.stdout.startswith("The cluster is healthy: 3 of 3 nodes up")
     assert "n1 runs an older release." in done.stdout
     assert "not responding" not in done.stdout
-    assert re.search(r" n1 .* yes +unknown +1$", done.stdout, re.MULTILINE), done.stdout
+    assert re.search(rf" n1 .* yes +1\.3\.0 +{LEVEL_MIN}$", done.stdout, re.MULTILINE), done.stdout
     status = cluster.status(name=asked)
     shown = {node["name"]: (node["release"], node["level"]) for node in status["nodes"]}
-    assert (shown, status["level"]) == ({"n1": (None, 1), "n2": (VERSION, LEVEL), "n3": (VERSION, LEVEL)}, 1)
+    assert shown == {"n1": ("1.3.0", LEVEL_MIN), "n2": (VERSION, LEVEL), "n3": (VERSION, LEVEL)}
+    assert status["level"] == LEVEL_MIN
 
 
-def test_status_works_between_the_last_release_and_todays_while_a_node_is_down(tmp_path: Path) -> None:
-    last = take_former_release(tmp_path / "last", ON_DATABASE)
+def test_status_works_between_the_last_release_and_todays_while_a_node_is_down(
+    tmp_path: Path, last: Path
+) -> None:
     with a_cluster(tmp_path, groups=1) as mixed:
         mixed.start("n1", code=last)
         mixed.start("n2", "n3")
@@ -210,6 +154,14 @@ def test_status_works_between_the_last_release_and_todays_while_a_node_is_down(t
         for words in (["status"], ["status", "-w", "simple"], ["top", "--count", "1"]):
             done = quorate(*words, url=mixed.url("n2"), code=last)
             assert (done.returncode, "n2" in done.stdout) == (0, True), done.stderr
+
+
+@pytest.mark.parametrize("asked", ["n1", "n2"])
+def test_the_level_is_not_raised_while_a_member_runs_the_last_release(cluster: Cluster, asked: str) -> None:
+    done = quorate("cluster", "upgrade", url=cluster.url(asked))
+    assert done.returncode == 1
+    assert "upgrade" in done.stderr.removeprefix("quorate: "), done.stderr
+    assert cluster.status(name="n2")["level"] == LEVEL_MIN
 
 
 def test_a_client_written_from_the_protocols_page_counts_once_while_its_leader_is_killed(

@@ -8,8 +8,8 @@ The leader of group 0 first logs the new number in ``Setting.AUTO_GROUPS``. All 
 setting, so any later leader can finish the work. The leader requests an even spread of the slots, and then
 creates the missing groups.
 
-Backups and old clients can delay the doubling, and only a group's leader knows of them. So each node reports
-such reasons as an :class:`Obstacle`.
+Backups and clients that cannot follow slot moves can delay the doubling, and only a group's leader knows of
+them. So each node reports such reasons as an :class:`Obstacle`.
 """
 
 from __future__ import annotations
@@ -38,13 +38,13 @@ class Obstacle:
     BACKUP: Final = 1
     """A backup is reading from the node. It would fail if slots kept moving."""
     OLD_CLIENT: Final = 2
-    """The node serves an old client that cannot follow slot moves, and would lose its locks."""
+    """The node serves a client that cannot follow slot moves, and would lose its locks."""
     UPGRADE: Final = 3
 
 
 _WAIT_CONDITIONS: Final = {
     Obstacle.BACKUP: "the backup that reads from {} has ended",
-    Obstacle.OLD_CLIENT: "the clients of feature level 1 that use {} are upgraded",
+    Obstacle.OLD_CLIENT: "the clients that cannot follow slot moves have left {}",
     Obstacle.UPGRADE: "all nodes run the release of {}, and you have run `quorate cluster upgrade`",
 }
 

@@ -77,8 +77,8 @@ RETRY_BACKOFF_MAX: Final = 20
 """While rows are being copied, the retry interval grows up to this multiple of ``RETRY_MS``. Once the slots
 are frozen and clients wait, the interval stays short."""
 FREEZE_GAP_MS: Final = 200
-"""After slots have left a group, the group freezes no other slots for this long. Older clients need the gap
-to renew their leases: they ignore lease confirmations while they hold something in a frozen slot."""
+"""After slots have left a group, the group freezes no other slots for this long. In the gap, clients renew
+the leases that were not confirmed while the slots were frozen."""
 CONFIRM_GAP_MS_MAX: Final = 3000
 """The maximum extension of the gap between two freezes of slots. The gap is extended until the group has
 confirmed the lease of each client that sent a keepalive during the freeze. The limit applies if such a client

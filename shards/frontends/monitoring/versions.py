@@ -28,8 +28,8 @@ def read_release(answer: Mapping[str, object]) -> str | None:
 
 
 def collect_feature_levels(nodes: Sequence[Node], statuses: Statuses) -> dict[int, int | None]:
-    """Returns the highest feature level that each node's release supports, by node id. The level is 0 if the
-    node answers but is too old to report it, and None if no node knows it. ``nodes`` lists the cluster's
+    """Returns the highest feature level that each node's release supports, by node id. The level is None if
+    no node knows it. ``nodes`` lists the cluster's
     nodes, as one node sees them. ``statuses`` has the status of each node that answered."""
     reported_by_any: dict[int, int] = {}
     for status in statuses.values():
@@ -39,5 +39,5 @@ def collect_feature_levels(nodes: Sequence[Node], statuses: Statuses) -> dict[in
     levels = {one["node"]: one.get("level") or reported_by_any.get(one["node"]) for one in nodes}
     for node, status in statuses.items():
         reported = {row["node"]: row.get("level") for row in status["nodes"]}
-        levels[node] = reported.get(node) or levels.get(node) or 0
+        levels[node] = reported.get(node) or levels.get(node)
     return levels

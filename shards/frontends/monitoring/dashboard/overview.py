@@ -256,7 +256,7 @@ def _make_node_row(
         "connections_max": condition.get("connections_max"),
         "dashboard": condition.get("dashboard"),
         "release": read_release(condition),
-        "level": level or None,
+        "level": level,
         "alarms": [] if status is None else status.get("alarms", []),
         "failed_calls": [] if status is None else status.get("failed_calls", []),
         "differing": [] if status is None else status.get("differing", []),

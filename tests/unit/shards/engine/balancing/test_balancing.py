@@ -263,7 +263,7 @@ def test_a_dry_run_lists_every_step() -> None:
 
 
 def test_no_group_loses_a_replica_while_no_node_stays() -> None:
-    """A leader with an older release may have accepted the removals of all nodes."""
+    """A stored state may have the removals of all nodes."""
     state = founded(3, 4)
     for node in (1, 2, 3):
         state = become(state, node, state=NodeState.LEAVING)

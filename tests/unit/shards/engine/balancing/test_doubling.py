@@ -116,7 +116,7 @@ def test_a_doubling_waits_for_a_client_that_cannot_follow_moves():
         engines.write(1)
         engines.run(1000)
     assert engines.groups == 1
-    assert "clients of feature level 1" in engines.forecast()
+    assert "clients that cannot follow slot moves" in engines.forecast()
 
 
 def test_a_backup_delays_a_doubling_and_suspends_its_moves():

@@ -10,12 +10,11 @@ import trio
 import trio.testing
 
 from quorate.bench.verify.checker.models.etcd import Space
-from quorate.primitives.errors import OutcomeUnknown, Overloaded, UpgradeNeeded
+from quorate.primitives.errors import OutcomeUnknown, Overloaded
 from quorate.primitives.replicated.versions import REMOVALS_MAX
 from quorate.primitives.types.etcd import handle_reading as etcd_reading
 from quorate.primitives.types.etcd import machine_entries as etcd_entries
 from quorate.primitives.types.etcd import machine_transactions as etcd_transactions
-from quorate.primitives.types.etcd.machine import Op, QueryOp
 from quorate.primitives.types.etcd.machine_revisions import GRACE_MS
 from quorate.primitives.types.etcd.wire import (
     LARGE_WIDTH_MAX,
@@ -31,7 +30,6 @@ from quorate.primitives.types.etcd.wire import (
     Refused,
     has_changed,
 )
-from quorate.primitives.wire.records import Answer
 from quorate.shards.frontends.etcd import space
 from quorate.shards.frontends.etcd.services import keys
 from quorate.shards.frontends.etcd.watching.changes import Batch, Revision
@@ -358,7 +356,7 @@ async def test_transactions_within_one_may_put_more_keys_than_it_has_steps(port:
     assert await port.other.size() == 300
 
 
-# --- Crowds and former releases ---------------------------------------------------------------------------
+# --- Crowds -----------------------------------------------------------------------------------------------
 
 
 async def test_a_call_waits_for_its_turn_in_a_crowd(
@@ -370,34 +368,3 @@ async def test_a_call_waits_for_its_turn_in_a_crowd(
         await trio.sleep(1)
         port.refuses = None
     assert await port.other.get("a") == b"1"
-
-
-class FormerPort(SpacePort):
-    """Its cluster lacks the operations of level 9."""
-
-    async def command(self, ref: Any, op: int, *args: Any, **options: Any) -> Answer:
-        if op >= Op.HOLD:
-            raise UpgradeNeeded("etcd has no such command")
-        return await super().command(ref, op, *args, **options)
-
-    async def query(self, ref: Any, op: int, *args: Any, **options: Any) -> Answer | None:
-        if op >= QueryOp.RANGE_KEPT:
-            raise UpgradeNeeded("etcd has no such query")
-        return await super().query(ref, op, *args, **options)
-
-
-@pytest.mark.interpreted
-@pytest.mark.usefixtures("small_limits")
-async def test_a_cluster_of_a_former_level_answers_whole_too(autojump_clock: trio.testing.MockClock) -> None:
-    port = FormerPort()
-    for number in range(30):
-        await port.other.put(b"k%d" % number, b"x" * 100)
-    whole = EtcdRange(b"k", b"l")
-    assert [len(page.entries) for page in (await run(port, whole, whole, whole)).results] == [30] * 3
-    assert len((await run(port, whole, EtcdDelete(b"k", b"l"))).results[0].entries) == 30
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(clean_up, port)
-        assert (await run(port, EtcdPut(b"k"), checks=(IS_EMPTY,))).held
-        nursery.cancel_scope.cancel()
-    with pytest.raises(Failure, match=Refusal.TOO_MANY_STEPS):
-        await run(port, *[EtcdPut(b"%d" % number) for number in range(129)])

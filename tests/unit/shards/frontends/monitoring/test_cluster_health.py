@@ -81,11 +81,11 @@ def test_another_node_may_stop_only_while_every_replica_is_up_and_has_caught_up(
     assert failure.value.code == UNAVAILABLE
 
 
-def test_nodes_of_an_older_release_are_named_and_do_not_count_as_down() -> None:
-    """The first release tells no level, and does not know the question."""
-    nodes = [{**node, "level": {1: 5, 2: 1, 3: None}.get(node["node"])} for node in NODES[:3]]
+def test_nodes_of_an_older_release_are_named() -> None:
+    nodes = [{**node, "level": {1: 17, 2: 16, 3: None}.get(node["node"])} for node in NODES[:3]]
     found = Overview("n1")
-    found.take(0, nodes, {1, 2}, PollResult({1: answer((0, "leader", 1))}, replicas={0: (1, 2, 3)}))
+    answers = {1: answer((0, "leader", 1)), 2: answer((0, "follower", 1))}
+    found.take(0, nodes, {1, 2}, PollResult(answers, replicas={0: (1, 2, 3)}))
     health = {reason["text"]: reason["weight"] for reason in found.sections["health"]}
     assert health == {"n2 runs an older release.": "info", "n3 is not responding.": "warning"}
 

@@ -29,6 +29,7 @@ from quorate.primitives.wire.records import (
 )
 from quorate.raftgroup.types import Index, Term
 from quorate.shards.engine.engine import Engine
+from quorate.shards.replica.group.applying import ApplyPipeline
 from quorate.shards.replica.group.timers import OUTAGE_MS, Uptime
 from quorate.shards.replica.interfaces.requests import NodePart, Origin
 from tests.helpers.local_group import OnePrimitive
@@ -233,21 +234,27 @@ def test_a_lease_that_is_revoked_in_its_grace_leaves_no_timer(kind: int) -> None
 
 
 @pytest.mark.parametrize("kind", [ETCD, KV])
-def test_the_records_of_former_levels_give_no_grace(kind: int) -> None:
+def test_a_record_without_a_time_of_service_gives_no_grace(kind: int) -> None:
     assert decode_record(b"\x05\x00\x0a") == Fire(10, -1)
     assert encode_fire(Fire(10, -1)) == b"\x05\x00\x0a"
     assert not OneLease(kind).outlasts(TTL_MS + 1, served_ms=-1)
 
 
 @pytest.mark.long("scenarios")
-def test_a_follower_that_catches_up_ends_many_leases_in_several_rounds() -> None:
+@pytest.mark.interpreted
+def test_a_follower_that_catches_up_ends_many_leases_in_several_rounds(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     engines = Leased()
     engines.grant_many(1500)
     late = next(engine for engine in engines.up.values() if engine is not engines.leader)
     applying = late.groups[GROUP].applying
-    applying.is_level_unconfirmed = True  # It applies nothing.
-    engines.sleep(TTL_MS + 400)
+    may_apply = ApplyPipeline.may_apply.fget
+    with monkeypatch.context() as patch:
+        patch.setattr(
+            ApplyPipeline, "may_apply", property(lambda one: one is not applying and may_apply(one))
+        )
+        engines.sleep(TTL_MS + 400)
     assert engines.leases() == 0
-    applying.is_level_unconfirmed = False
     applying.apply(engines.clock.now_ms, Term(0), late.outbox, late.settings.apply_bytes, WorkBudget())
     assert applying.may_apply

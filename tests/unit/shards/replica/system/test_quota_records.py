@@ -1,4 +1,4 @@
-"""The records of quotas in group 0, and how a node of an older release reads them."""
+"""The records of quotas in group 0."""
 
 from __future__ import annotations
 
@@ -101,5 +101,5 @@ def test_the_reserve_is_half_of_the_second_count_and_does_not_grow() -> None:
         settings = log(settings, quotas.reached_quota_records(settings, "shop", {QuotaKind.KEYS: keys}, ()))
         assert quotas.build_refusals(settings).namespaces["shop"].has_reserve is has_reserve
     settings = log(settings, quotas.reserve_records(settings, "shop", {}))
-    assert not quotas.build_refusals(settings).namespaces["shop"].has_reserve, "as below level 13"
+    assert not quotas.build_refusals(settings).namespaces["shop"].has_reserve
     assert log(settings, quotas.reached_quota_records(settings, "shop", {}, ())) == empty

@@ -86,7 +86,7 @@ async def test_revoking_a_renewed_certificate_ends_the_connection(connected, ord
         if order == "revoked first":
             pair.load(pair.judging, revoking)
             await pair.known()
-        elif order == "renewed in silence":  # As an older release does.
+        elif order == "renewed in silence":
             pair.changing.mux._certificates._proofs.clear()
         pair.load(pair.changing, pair.ca.pem, renewed)
         if order == "renewed first":

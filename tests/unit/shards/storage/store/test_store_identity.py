@@ -15,16 +15,10 @@ from pathlib import Path
 import pytest
 
 from quorate.primitives.errors import InvariantViolation
-from quorate.primitives.levels import LEVEL
+from quorate.primitives.levels import LEVEL, LEVEL_MIN
 from quorate.shards.replica.interfaces.store import StoreDamaged
 from quorate.shards.replica.messages.checksum import crc32c
-from quorate.shards.storage.store.directory import (
-    FORMAT_VERSION,
-    LEGACY_FORMAT_VERSION,
-    DirectoryRefused,
-    InUse,
-    StoreDirectory,
-)
+from quorate.shards.storage.store.directory import FORMAT_VERSION, DirectoryRefused, InUse, StoreDirectory
 from quorate.shards.storage.store.rocks import RocksStore
 from quorate.shards.storage.store.small_file import (
     SmallFileDamaged,
@@ -183,7 +177,7 @@ def test_path_that_is_no_directory_is_refused(tmp_path: Path) -> None:
             StoreDirectory.open(path, "n1")
 
 
-@pytest.mark.parametrize("format_version", [LEGACY_FORMAT_VERSION - 1, FORMAT_VERSION + 1])
+@pytest.mark.parametrize("format_version", [2, FORMAT_VERSION + 1])
 def test_another_format_is_refused(tmp_path: Path, format_version: int) -> None:
     StoreDirectory.open(tmp_path / "data", "n1").close()
     fields = read_small_file(tmp_path / "data" / "store")
@@ -196,9 +190,7 @@ def test_another_format_is_refused(tmp_path: Path, format_version: int) -> None:
 def test_a_directory_of_a_higher_level_is_refused_by_programs_that_do_not_know_it(tmp_path: Path) -> None:
     directory = StoreDirectory.open(tmp_path / "data", "n1")
     store = tmp_path / "data" / "store"
-    assert (read_small_file(store) or {})[
-        "format"
-    ] == LEGACY_FORMAT_VERSION  # The former release opens it, too.
+    assert (read_small_file(store) or {})["level"] == LEVEL_MIN
     directory.raise_level(LEVEL)
     directory.raise_level(LEVEL - 1)  # A late call changes nothing.
     directory.mark_database_created()
