@@ -55,8 +55,6 @@ class CheckedFile:
 
     def __init__(self, spool: IO[bytes]) -> None:
         self.plans: Final[dict[str, Plan]] = {}
-        self.operations: Final[dict[str, set[int]]] = {}
-        """For each primitive's name: the operation codes that its entries use."""
         self.digest: Final = hashlib.sha256()
         """A hash that identifies the file's content. It does not depend on the file's encoding or line
         endings."""
@@ -149,14 +147,13 @@ class CheckedFile:
         command(Type.CATALOG, CatalogOp.CREATE).measure(args, body)
         for write in plan.before + plan.after:
             command(plan.type, write.op).measure(write.args, write.body)
-        self.plans[plan.name], self.operations[plan.name] = plan, set()
+        self.plans[plan.name] = plan
         self._offsets[plan.name] = self._spool.tell()
         return plan
 
     def _add_entry(self, plan: Plan, entry: Entry) -> None:
         for write in entry.writes:
             command(plan.type, write.op).measure(write.args, write.body)
-            self.operations[plan.name].add(write.op)
         data = marshal.dumps(([tuple(write) for write in entry.writes], entry.key, entry.lease))
         self._spool.write(U32.pack(len(data)) + data)
         plan.entries += 1

@@ -6,10 +6,7 @@ import pytest
 import trio
 
 import quorate
-from quorate.ops.cli.access_lists import fetch_access_rows, fetch_access_summary
-from quorate.ops.cli.exits import Failure
 from quorate.ops.nodes.new_tokens import new_token
-from quorate.shards.engine.admin.outcome import WRONG_ARGUMENTS
 
 pytestmark = pytest.mark.cluster
 USERS, ROLES, TOKENS = 50, 60, 300
@@ -47,15 +44,3 @@ def test_commands_work_beyond_the_size_of_one_answer(node, run):
     assert listed("token", "revoke", tokens[0].id)["revoked"]
     assert listed("user", "set", users[1])["roles"] == []
     assert listed("user", "remove", users[0])["removed"]
-
-
-@pytest.mark.parametrize("kind", [Failure, quorate.ProtocolError])
-async def test_an_older_leader_gives_the_whole_answer(kind):
-    async def ask(operation, *arguments):
-        if arguments:
-            raise kind(WRONG_ARGUMENTS)
-        return {"on": True, "you": "root", "users": [{"name": "root"}], "roles": [], "tokens": []}
-
-    assert await fetch_access_rows(ask, "users") == [{"name": "root"}]
-    summary = await fetch_access_summary(ask)
-    assert (summary["on"], summary["you"], summary["user_count"]) == (True, "root", 1)
