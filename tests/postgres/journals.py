@@ -104,5 +104,14 @@ class Journals(contextlib.ExitStack):
         self.callback(session.execute, "ALTER ROLE app RESET ALL")
 
 
+def load_dump(server, dump, *, as_original=False):
+    """Replaces the schemas ``quorate`` and ``renamed`` with a plain dump. With ``as_original``, nothing shows
+    that the records have been through a dump."""
+    server.sql("DROP SCHEMA IF EXISTS quorate, renamed CASCADE")
+    server.run("psql", "-Xq", "-v", "ON_ERROR_STOP=1", "-d", server.url, stdin=dump)
+    if as_original:
+        server.sql("UPDATE quorate.journal SET written_by = pg_current_xact_id()::xid")
+
+
 def dump_of(number):
     return lzma.decompress((FIXTURES / f"journal_format_{number}.sql.xz").read_bytes()).decode()

@@ -1,6 +1,7 @@
-"""The schema is a store format: a dump of each format can be restored, recovered and read."""
+"""The schema is a store format: a dump of each format can be migrated or recovered, and read."""
 
 import re
+import signal
 from contextlib import closing
 from importlib import resources
 
@@ -16,7 +17,7 @@ from tests.fixtures.make_journal import LARGE, OPTIONS
 from tests.helpers.databases import a_cluster
 from tests.helpers.devprocess import quorate as command
 from tests.helpers.waiting import GUARD_S
-from tests.postgres.journals import dump_of
+from tests.postgres.journals import dump_of, load_dump
 
 
 def look_at(server, schema):
@@ -43,8 +44,7 @@ async def read_everything(url):
 @pytest.mark.parametrize("schema", ["quorate", "renamed"])
 @pytest.mark.parametrize("number", range(1, FORMAT + 1))
 def test_a_dump_of_each_format_is_recovered_with_all_its_contents(server, tmp_path, number, schema):
-    server.sql("DROP SCHEMA IF EXISTS quorate, renamed CASCADE")
-    server.run("psql", "-Xq", "-v", "ON_ERROR_STOP=1", "-d", server.url, stdin=dump_of(number))
+    load_dump(server, dump_of(number))
     has_turned, has_long_message, writers = server.sql(
         "SELECT min(seq) > 1, bool_or(substr(body, 1, 1) = '\\x01'), "
         "count(DISTINCT writer) FROM quorate.journal"
@@ -59,6 +59,24 @@ def test_a_dump_of_each_format_is_recovered_with_all_its_contents(server, tmp_pa
         assert recovered.returncode == 0, recovered.stderr
         assert "also raises the cluster from level" in recovered.stderr
         cluster.start(0)
+        trio.run(read_everything, cluster.url)
+
+
+@pytest.mark.cluster
+@pytest.mark.long("releases", but_first=True)
+@pytest.mark.parametrize("schema", ["renamed", "quorate"])
+@pytest.mark.parametrize("number", range(1, FORMAT + 1))
+def test_a_journal_of_each_format_is_migrated_at_the_start_with_all_its_contents(
+    server, tmp_path, number, schema
+):
+    load_dump(server, dump_of(number), as_original=True)
+    if schema != "quorate":
+        server.sql(f"ALTER SCHEMA quorate RENAME TO {schema}")
+    with a_cluster(server.url, tmp_path, *OPTIONS[2:], schema=schema) as cluster:
+        cluster.start(0)
+        cluster.active()
+        cluster.start(1)
+        cluster.end(0, signal.SIGKILL)
         trio.run(read_everything, cluster.url)
 
 

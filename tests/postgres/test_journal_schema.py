@@ -1,6 +1,5 @@
 """The routines of ``schema.sql`` admit one writer, and free only what no process needs."""
 
-import random
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 
@@ -9,7 +8,6 @@ import pytest
 from quorate.bench.verify.postgres.relay import Relay
 from quorate.bench.verify.postgres.server import url_of
 from quorate.shards.storage.database.journal import Incompatible, JournalError, Report, run_blocking
-from tests.helpers.chance import SEED
 from tests.helpers.waiting import wait_until
 from tests.postgres.journals import CLUSTER, WAITING, Journals
 
@@ -70,7 +68,7 @@ def test_writers_that_race_all_the_time_get_each_number_once(journals, isolation
     journals.set_for_the_role(f"default_transaction_isolation = '{isolation}'")
 
     def write(number):
-        pen, chance, won = journals.pen(), random.Random(f"{SEED} {number}"), []
+        pen, won = journals.pen(), []
         report = Report(pen.id, f"p{number}", "", "standby", "", 1, CLUSTER, 0, 0)
         assert pen.sql("SHOW transaction_isolation") == [[isolation.encode()]]
         for _ in range(500):
