@@ -23,6 +23,7 @@ from tests.postgres.journals import Journals, dump_of, load_dump
 
 pytestmark = [pytest.mark.cluster, pytest.mark.slow]
 OLDER = pytest.mark.parametrize("release", [VERSIONS["1.2"], ON_DATABASE], ids=["1.2", "format 1"])
+MISSING_CLASS = "version 1 of the machine Visits"
 ADDING = """
 import os, sys, quorate.blocking
 with quorate.blocking.connect(sys.argv[1]) as client:
@@ -132,7 +133,7 @@ def test_an_older_process_that_was_frozen_during_the_migration_exits(cluster, tm
 def test_a_missing_class_stops_the_migration_before_it_writes(server, killed):
     before = describe_journal(server, "quorate")
     killed.launch(0)
-    assert "Visits: give its module with --machine" in last_words(killed, 0)
+    assert MISSING_CLASS in last_words(killed, 0)
     assert describe_journal(server, "quorate") == before
     killed.start(0, "--machine", recorded.MODULE)
     recorded.check(killed.url)
@@ -141,9 +142,28 @@ def test_a_missing_class_stops_the_migration_before_it_writes(server, killed):
 def test_a_recovery_replays_the_tails_and_can_be_repeated_with_a_missing_class(killed):
     recover = "recover", *killed.place, "--lock-wait=0", "--yes"
     failed = command(*recover)
-    assert (failed.returncode, "Visits: give its module with --machine" in failed.stderr) == (1, True)
+    assert (failed.returncode, MISSING_CLASS in failed.stderr) == (1, True)
     recovered = command(*recover, "--machine", recorded.MODULE)
     assert recovered.returncode == 0, recovered.stderr
+    killed.start(0, "--machine", recorded.MODULE)
+    recorded.check(killed.url)
+
+
+def interrupt_migration(server, cluster, records):
+    """Starts a process, of which the database accepts only some records. Returns the last one's number."""
+    last = int(server.sql("SELECT max(seq) FROM quorate.journal")) + records
+    server.sql(f"ALTER TABLE quorate.journal ADD CONSTRAINT no_more CHECK (seq <= {last})")
+    cluster.launch(0, "--machine", recorded.MODULE)
+    cluster.wait_for_log(0, "no_more")
+    return last
+
+
+@pytest.mark.parametrize("records", [0, 2], ids=["at the takeover", "within the message"])
+def test_a_migration_that_meets_an_error_of_the_database_reaches_the_journal_whole(server, killed, records):
+    interrupt_migration(server, killed, records)
+    server.sql("ALTER TABLE quorate.journal DROP CONSTRAINT no_more")
+    recorded.check(killed.url)
+    killed.end(0)
     killed.start(0, "--machine", recorded.MODULE)
     recorded.check(killed.url)
 
@@ -151,16 +171,13 @@ def test_a_recovery_replays_the_tails_and_can_be_repeated_with_a_missing_class(k
 @pytest.mark.long("releases", but_first=True)
 @pytest.mark.parametrize("records", [2, 0, 1, 3, 4])
 def test_a_migration_that_is_killed_after_some_records_is_repeated(server, killed, tmp_path, records):
-    last = int(server.sql("SELECT max(seq) FROM quorate.journal")) + records
-    server.sql(f"ALTER TABLE quorate.journal ADD CONSTRAINT no_more CHECK (seq <= {last})")
-    killed.launch(0, "--machine", recorded.MODULE)
-    killed.wait_for_log(0, "no_more")
+    last = interrupt_migration(server, killed, records)
     killed.end(0, signal.SIGKILL)
     server.sql("ALTER TABLE quorate.journal DROP CONSTRAINT no_more")
     if records == 2:  # The takeover, and the first part of the message. The older release still serves.
         assert server.sql(f"SELECT get_byte(body, 0) FROM quorate.journal WHERE seq = {last}") == "1"
         code = take_former_release(tmp_path / "former", VERSIONS["1.2"])
-        killed.launch(0, code=code).wait_until_ready()
+        killed.launch(0, "--machine", recorded.MODULE, code=code).wait_until_ready()
         killed.end(0, signal.SIGKILL)
     killed.start(0, "--machine", recorded.MODULE)
     recorded.check(killed.url)

@@ -194,3 +194,22 @@ def test_files_that_have_become_unusable_stop_neither_a_takeover_nor_a_return(
         finally:
             server.start()
         assert tally.call("add", 4, timeout=GUARD_S) == 7
+
+
+@pytest.mark.slow
+def test_a_standby_with_an_edited_class_takes_over_and_changes_only_later_calls(
+    cluster, tmp_path, monkeypatch
+):
+    monkeypatch.chdir(tmp_path)
+    source = "from quorate import StateMachine, StateTable, command, query\n" + inspect.getsource(Tally)
+    (tmp_path / "tally.py").write_text(source)
+    cluster.start(0, "--machine=tally")
+    with quorate.blocking.connect(cluster.url, session_timeout=GUARD_S) as client:
+        tally = client.machine("tally", kind=Tally)
+        assert tally.call("add", 1) == 1
+        (tmp_path / "tally.py").write_text(source.replace("+ n\n", "+ 100 * n\n"))
+        cluster.start(1, "--machine=tally")
+        assert tally.call("add", 1) == 2
+        cluster.end(0, signal.SIGKILL)
+        assert cluster.active() == 1
+        assert tally.call("add", 1) == 102
