@@ -249,10 +249,13 @@ def test_a_follower_that_catches_up_ends_many_leases_in_several_rounds(
     engines.grant_many(1500)
     late = next(engine for engine in engines.up.values() if engine is not engines.leader)
     applying = late.groups[GROUP].applying
-    may_apply = ApplyPipeline.may_apply.fget
-    with monkeypatch.context() as patch:
+    apply, may_apply = ApplyPipeline.apply, ApplyPipeline.may_apply.fget
+    with monkeypatch.context() as patch:  # It applies nothing.
         patch.setattr(
             ApplyPipeline, "may_apply", property(lambda one: one is not applying and may_apply(one))
+        )
+        patch.setattr(
+            ApplyPipeline, "apply", lambda one, *more: None if one is applying else apply(one, *more)
         )
         engines.sleep(TTL_MS + 400)
     assert engines.leases() == 0
