@@ -43,7 +43,7 @@ class Till(quorate.StateMachine, version=1):
 
     @quorate.command
     def sell_later(self, number):
-        self.after(0.01, "sell", number)
+        self.after(0.01, self.sell, number)
 
     @quorate.query
     def show(self):
@@ -157,8 +157,9 @@ print(json.dumps(sorted(sold.items())))
         env=environment(PYTHONPATH=str(code)),
         capture_output=True,
         timeout=GUARD_S,
-        check=True,
+        check=False,
     )
+    assert done.returncode == 0, done.stderr.decode()
     return json.loads(done.stdout)
 
 
