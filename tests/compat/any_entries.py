@@ -274,12 +274,14 @@ class Entries(Writer):
             self.node(NodeOp.RESOLVE, SLOT, attempt, self.epoch, self.log.applier.revision)
         elif what < 0.25 and decided:
             self.node(NodeOp.FORGET, SLOT, body=b"".join(decided))
-        elif what < 0.35 and self.prepared:
-            self.node(
-                NodeOp.FINISH_ALL, SLOT, choose.random() < 0.8, body=b"".join(one[0] for one in self.prepared)
-            )
-            self.prepared.clear()
+        elif what < 0.35:
+            self.finish_all(commits=choose.random() < 0.8)
         elif self.prepared:
             prepared = self.prepared.pop(choose.randrange(len(self.prepared)))
             for _ in range(choose.choice([1, 1, 2])):
                 self.finish(prepared, commits=what < 0.85)
+
+    def finish_all(self, *, commits: bool = True) -> None:
+        if self.prepared:
+            self.node(NodeOp.FINISH_ALL, SLOT, commits, body=b"".join(one[0] for one in self.prepared))
+            self.prepared.clear()

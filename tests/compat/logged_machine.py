@@ -6,6 +6,7 @@ from quorate.primitives.types.machine.base import StateMachine, StateTable, comm
 from quorate.primitives.types.machine.loading import register
 
 NAME = "LoggedSeats"
+TIMER_S = 3
 
 
 def register_seats(*, declares: bool = True) -> None:
@@ -33,7 +34,7 @@ def register_seats(*, declares: bool = True) -> None:
 
         @command
         def free_later(self, seat):
-            self.timers[seat] = self.after(3, self.free, seat)
+            self.timers[seat] = self.after(TIMER_S, self.free, seat)
 
         @command
         def keep(self, seat):

@@ -25,7 +25,7 @@ from quorate.primitives.wire.records import Query, Type, encode_query
 from tests.compat.any_entries import Entries
 from tests.compat.apply_entries import Replica
 from tests.compat.log_writer import SLOT, Log, Writer
-from tests.compat.logged_machine import NAME, register_seats
+from tests.compat.logged_machine import NAME, TIMER_S, register_seats
 from tests.compat.old_scenarios import SCENARIOS
 
 ROOT: Final = Path(__file__).resolve().parents[2]
@@ -69,7 +69,11 @@ def record_random(seed: int, levels: tuple[int, ...], steps: int) -> list[dict[s
     """Returns the log of each group that has entries."""
     register_seats(declares=levels[0] >= _LEVEL_OF_VERSIONS)
     writer = Entries(seed, levels[0])
-    for writer.level in levels:
+    for level in levels:
+        # See old_rules.py for what a replay cannot carry across an upgrade.
+        writer.finish_all()
+        writer.advance(TIMER_S * 1000 + 1)
+        writer.level = level
         writer.run(steps // len(levels))
     return [describe(writer, log) for log in writer.logs if log.entries]
 
