@@ -98,8 +98,8 @@ func (c *connection) open(s *session) (promise, error) {
 	first, err := c.nextPromise()
 	c.id, c.openedAt = first.session, time.Now()
 	if err == nil && first.apiVersion < apiVersionMin {
-		return first, failure(ErrUpgradeNeeded, RetrySafe, fmt.Sprintf("the proxy or node at %s is too old for "+
-			"this client: upgrade it to release 1.3 or later", c.endpoint), nil)
+		return first, failure(ErrUpgradeNeeded, RetrySafe, fmt.Sprintf("the proxy or node at %s is too old "+
+			"for this client: upgrade it to release 1.3 or later", c.endpoint), nil)
 	}
 	return first, err
 }

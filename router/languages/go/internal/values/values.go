@@ -29,8 +29,8 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-// Encode returns the CBOR of a value. Equal values get the same bytes. With earlier, a value keeps the earlier
-// form, in which it may be stored already, if that form holds all of the value.
+// Encode returns the CBOR of a value. Equal values get the same bytes. With earlier, a value keeps the
+// earlier form, in which it may be stored already, if that form holds all of the value.
 func Encode(value any, earlier bool) ([]byte, error) {
 	return encodeState{earlier: earlier}.appendAny(make([]byte, 0, 64), reflect.ValueOf(value))
 }

@@ -153,8 +153,8 @@ final class Attachment {
         if (isOver || id == null && validUntil - Clock.now() < Clock.micros(link.timeout) / 2) return;
         // An older service would silently ignore options.
         if (in.one(Wire.OPEN_RESPONSE_API_VERSION, Codec.INT) < Wire.API_VERSION_MIN) {
-            fail(new UpgradeNeededException("the proxy or node at " + connection.address() + " is too old for "
-                + "this client: upgrade it to release 1.3 or later", Retry.SAFE));
+            fail(new UpgradeNeededException("the proxy or node at " + connection.address() + " is too old "
+                + "for this client: upgrade it to release 1.3 or later", Retry.SAFE));
             return;
         }
         boolean isMovable = in.one(Wire.OPEN_RESPONSE_IS_MOVABLE, Codec.BOOL);

@@ -199,8 +199,8 @@ final class Link {
 
     /** Handles a failed connection attempt. Returns whether to try again. */
     private boolean onAttemptFailed(QuorateException why) {
-        boolean isRefused = why instanceof PermissionDeniedException || why instanceof InvalidArgumentException
-            || why instanceof UpgradeNeededException;
+        boolean isRefused = why instanceof PermissionDeniedException
+            || why instanceof InvalidArgumentException || why instanceof UpgradeNeededException;
         endpoints.onFailedAttempt();
         boolean hasEachFailed = addresses.recordFailure();
         if (!connected.isDone()) {

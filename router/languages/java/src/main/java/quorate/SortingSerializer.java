@@ -49,7 +49,7 @@ final class SortingSerializer extends ContainerSerializer<Object> implements Con
     /** The buffer for one encoded value, in which sets and maps are sorted in place. */
     static final class Output extends ByteArrayOutputStream {
         private final JavaType type;
-        /** Whether sorting is off, because an object with @JsonIdentityInfo must come before its references. */
+        /** Whether sorting is off, since an object with @JsonIdentityInfo must precede its references. */
         private final boolean keepsOrder;
 
         Output(JavaType type, boolean keepsOrder) {
