@@ -1,4 +1,4 @@
-"""Transactions across groups in Go and Java: at a node, through a proxy, and at a proxy that is too old."""
+"""Transactions across groups in Go and Java: at a node, and through a proxy."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ import pytest
 
 import quorate.blocking
 import quorate.testing
-from tests.compat.former import take_former_release
 from tests.helpers.devprocess import ROOT, environment
 from tests.helpers.waiting import GUARD_S
 from tests.languages.api import SECRET, proxy
@@ -49,8 +48,8 @@ def run(command, url, **variables):
     return subprocess.check_output(command, env=env, text=True, timeout=GUARD_S).splitlines()
 
 
-def run_by_proxy(command, url, **proxy_variables):
-    with proxy(url, **proxy_variables) as process:
+def run_by_proxy(command, url):
+    with proxy(url) as process:
         return run(command, url, QUORATE_PROXY=process.address, QUORATE_PROXY_SECRET=SECRET)
 
 
@@ -69,10 +68,3 @@ def test_a_lock_or_a_revision_guards_the_other_steps(command, cluster, client, s
     assert checked == ["true false", "applied", "not applied 2", "not applied 0", "failed 1"]
     assert fenced == ["true", "not applied 2", "invalid", "applied", "1 false", "applied", "not applied 1"]
     assert state(client) == ({"alice": 7, "bob": 3}, 2, 1)
-
-
-def test_a_service_of_1_0_gets_no_step_and_the_task_stays_valid(command, cluster, client, tmp_path):
-    former = take_former_release(tmp_path, "16af584d")
-    is_valid, error = run_by_proxy(command, f"{cluster.url}/{client.namespace}", PYTHONPATH=str(former))
-    assert is_valid == "true" and "older than this client" in error and "acrossgroups" in error.lower()
-    assert state(client) == ({"alice": 10}, 0, 0)

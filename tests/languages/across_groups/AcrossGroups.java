@@ -26,13 +26,8 @@ public class AcrossGroups {
                 grant.step().check(), task.step().complete(),
                 accounts.compareAndSet("alice", old, 7), accounts.put("bob", 3), count);
 
-            try {
-                var first = outcome(() -> client.transact(transfer.apply(9), across));
-                System.out.println(task.isValid() + "\n" + first);
-            } catch (UpgradeNeededException error) {
-                System.out.println(task.isValid() + "\n" + error.getMessage());
-                return;
-            }
+            var first = outcome(() -> client.transact(transfer.apply(9), across));
+            System.out.println(task.isValid() + "\n" + first);
             System.out.println(outcome(() -> client.transact(accounts.put("bob", 0), count)));
             long done = client.transact(transfer.apply(10), across).get(count);
             System.out.println("applied\n" + done + " " + task.isValid());

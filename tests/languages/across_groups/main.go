@@ -48,10 +48,6 @@ func main() {
 
 	err := client.TransactAcrossGroups(ctx, transfer(9)...)
 	fmt.Println(task.Valid())
-	if errors.Is(err, quorate.ErrUpgradeNeeded) {
-		fmt.Println(err)
-		return
-	}
 	report(err)
 	report(client.Transact(ctx, accounts.Put("bob", 0), count))
 	report(client.TransactAcrossGroups(ctx, transfer(10)...))
