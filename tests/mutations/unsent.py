@@ -14,10 +14,7 @@ SUITES = ("dead-takers", "queue")
 
 
 @mutation(
-    "unsent-only-in-memory",
-    "Only the leader's memory knows which elements reached no client.",
-    rule=RULE,
-    suites=SUITES,
+    "unsent-only-in-memory", "No log record says which elements reached no client.", rule=RULE, suites=SUITES
 )
 def _unsent_only_in_memory(patch: Patch) -> None:
     patch.setattr(Undelivered, "build_marks", lambda self, applier, session, answerable, unapplied: [])
