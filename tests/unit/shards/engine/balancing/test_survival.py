@@ -8,7 +8,6 @@ from itertools import combinations
 import pytest
 
 from quorate.ops.commands.cluster.copies import describe_loss
-from quorate.primitives.levels import LEVEL
 from quorate.shards.engine.balancing.nodes import (
     absent_nodes,
     build_node_usages,
@@ -24,7 +23,6 @@ from quorate.shards.engine.balancing.survival import Location, best_survival, co
 from quorate.shards.engine.health.copying import describe_copy_delay, find_disk_space_problems
 from quorate.shards.engine.health.placement import describe_absent_nodes
 from quorate.shards.replica.interfaces.room import Room
-from quorate.shards.replica.system.records import level_record
 from quorate.shards.replica.system.state import NodeState, PlacedReplica, ReplicaRole
 from tests.helpers.administered import Administered
 from tests.helpers.chance import TIMES
@@ -185,7 +183,6 @@ def test_a_group_can_go_back_to_three_replicas_if_both_new_nodes_are_gone():
 
 def test_the_cluster_tells_when_other_nodes_get_the_replicas_of_a_node_that_is_down():
     engines = Administered(4, groups=4, balanced=True)
-    engines.log(level_record(LEVEL))
     assert describe_copy_delay(engines.ask(1, "cluster")) == ""
     engines.crash(4, kept=True)
     engines.run(2000)
@@ -201,8 +198,6 @@ def test_the_cluster_tells_when_other_nodes_get_the_replicas_of_a_node_that_is_d
 
 def test_a_node_that_stays_down_is_copied_unless_paused_or_out_of_room_and_is_refilled_later():
     engines = Administered(4, groups=4, balanced=True)
-    assert "quorate cluster upgrade" in engines.ask(1, "copy-after", 2.0)
-    engines.log(level_record(LEVEL))
     engines.ask(1, "copy-after", 2.0)
     engines.ask(1, "pause", True)
     engines.crash(4, kept=True)
@@ -231,7 +226,6 @@ def test_a_node_that_stays_down_is_copied_unless_paused_or_out_of_room_and_is_re
 
 def test_replicas_grow_and_then_shrink_to_the_nodes_that_are_up():
     engines = Administered(5, groups=2, balanced=True)
-    engines.log(level_record(LEVEL))
     assert "need 6 active hosts" in engines.ask(1, "replicas-set", 6)
     assert "at least 1 replica" in engines.ask(1, "replicas-set", 0)
     assert engines.ask(1, "replicas-set", 5) == {"replicas": 5}
