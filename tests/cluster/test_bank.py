@@ -1,6 +1,6 @@
 """The bank on real processes: transactions across groups under faults, and backups under that load.
 
-The tests run on all three back ends. They pause and kill client processes, one of release 1.0. Each backup
+The tests run on all three back ends. They pause and kill client processes, one of release 1.3. Each backup
 under load must restore to whole transfers, with all that were acknowledged before it.
 """
 
@@ -22,7 +22,7 @@ from quorate.bench.verify.streams.trio_runtime import TrioRuntime
 from quorate.bench.verify.workloads.bank import BankWorkload, Branch
 from quorate.bench.verify.world.attempts import find_leftover_rows
 from quorate.ops.backups.restoring import BackupScan
-from tests.compat.former import take_former_release
+from tests.compat.former import VERSIONS, take_former_release
 from tests.helpers import databases, teller
 from tests.helpers.chance import SEED
 from tests.helpers.devprocess import ROOT, free_port, quorate
@@ -31,7 +31,6 @@ from tests.helpers.nodeprocess import a_cluster
 from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("faults")]
-RELEASE_1_0 = "16af584d"
 PROGRESS = 5
 """Transfers that each client must complete during or after a fault."""
 
@@ -80,12 +79,12 @@ async def take_locks(client):
 
 
 class Bank:
-    """Two clients of today and one of release 1.0, each in a process."""
+    """Two clients of today and one of release 1.3, each in a process."""
 
     def __init__(self, stack, url, folder):
         self.stack, self.url, self.folder = stack, url, folder
         self.journals, self.running, self.backups = [], {}, {}
-        old = take_former_release(folder / "old", RELEASE_1_0)
+        old = take_former_release(folder / "old", VERSIONS["1.3"])
         (old / "bench").symlink_to(ROOT / "bench")
         for code in (old, CODE, CODE):
             self.start(code)

@@ -13,7 +13,7 @@ import trio
 import quorate
 from quorate import step
 from quorate.bench.harness.launcher import CODE
-from tests.compat.former import take_former_release
+from tests.compat.former import VERSIONS, take_former_release
 from tests.helpers.admin_requests import ask
 from tests.helpers.devprocess import free_port
 from tests.helpers.devprocess import quorate as run_quorate
@@ -21,7 +21,6 @@ from tests.helpers.nodeprocess import Cluster
 from tests.helpers.waiting import GUARD_S
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("faults")]
-RELEASE_1_0 = "16af584d"
 
 
 class Watched(Cluster):
@@ -73,7 +72,7 @@ async def accounts_apart(client):
 
 
 async def test_a_stuck_reservation_names_its_deciding_group_and_ends_with_the_outage(cluster, tmp_path):
-    former = take_former_release(tmp_path / "former", RELEASE_1_0)
+    former = take_former_release(tmp_path / "former", VERSIONS["1.3"])
     await cluster.serve(*cluster.names)
     async with (
         quorate.connect(cluster.url(), session_timeout=300) as client,
