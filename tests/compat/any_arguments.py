@@ -173,11 +173,11 @@ class Arguments:
     def each_option(self, operation: Operation) -> Iterator[tuple[list[Any], bytes]]:
         """Yields arguments with every sum of flags, with and without those that may be left out, and with
         every value of each Boolean."""
-        if operation.name == "TRANSACT":
+        if operation.name in ("TRANSACT", "TRANSACT_LARGE"):
             if operation.each:
                 yield from map(self._transaction, STEPS)
-            else:
-                yield from (([], self._etcd_transaction()) for _ in range(20))
+            else:  # Many are refused, because they name a lease that does not exist.
+                yield from (self.of(operation) for _ in range(20))
             return
         for count in operation.counts:
             given = operation.arguments[:count]
