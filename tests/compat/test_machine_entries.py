@@ -35,8 +35,8 @@ rows, entries = pickle.load(sys.stdin.buffer)
 replica = runpy.run_path(sys.argv[1])["Replica"]()
 replica.rows.write(b"", rows)
 replica.applier = Applier(1, replica.rows, machines())
-outcomes = [replica.apply(entry) for entry in entries]
-pickle.dump([(outcome[0], outcome[-1]) for outcome in outcomes], sys.stdout.buffer)
+outcomes = [(replica.apply(entry).answers, dict(replica.rows.rows)) for entry in entries]
+pickle.dump(outcomes, sys.stdout.buffer)
 """
 
 
