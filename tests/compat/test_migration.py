@@ -12,7 +12,6 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 import pytest
-from tests.compat.old_directories import serving
 
 from quorate import blocking
 from quorate.bench.harness.nodes.cluster import NAMES
@@ -21,6 +20,7 @@ from quorate.shards.storage.migrations.directory import migrate_directory
 from quorate.shards.storage.store.directory import StoreDirectory, read_node_name
 from quorate.shards.storage.store.rocks import OFFLINE, RocksStore
 from quorate.shards.storage.store.small_file import read_small_file
+from tests.compat.old_directories import serving
 from tests.compat.upgrading import change, upgrade, use_every_handle
 from tests.helpers.archives import unpack
 from tests.helpers.devprocess import CODE, environment, quorate
