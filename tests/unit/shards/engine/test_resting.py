@@ -63,7 +63,12 @@ def asked(engine: Engine) -> list[int]:
 
 
 def test_a_group_at_rest_sends_only_its_nodes_sign_of_life() -> None:
-    engines = rested()
+    class WithoutBalancer(Engines):
+        def settings_of(self, node: NodeId) -> EngineSettings:
+            return replace(SETTINGS, balance_interval_ms=1 << 40)  # It would ask for reports.
+
+    engines = WithoutBalancer()
+    settle(engines)
     engine = engines.leader
     kinds: set[tuple[int, bytes]] = set()
     for _ in range(200):

@@ -6,6 +6,8 @@ from quorate.primitives.wire.ids import NodeId
 from quorate.raftgroup.membership import encode_membership
 from quorate.raftgroup.types import EntryKind, Membership
 from quorate.shards.replica.interfaces.surroundings import Shortage
+from quorate.shards.replica.system.records import placement_record, setting_record
+from quorate.shards.replica.system.state import ReplicaRole, Setting
 from tests.helpers.stepped_engines import GROUP, Engines
 
 
@@ -166,6 +168,14 @@ def test_a_joint_membership_ends_by_itself_and_a_learner_catches_up_by_snapshot(
     engines.crash(2)
     engines.start(2)
     assert engines.up[NodeId(2)].groups[GROUP].replica.membership == final
+    # The placement must agree, or the leader would promote the learner again.
+    placed = engines.up[NodeId(1)].cluster.placements[GROUP]
+    wanted = tuple(one._replace(role=ReplicaRole.LEARNER) if one.replica == three else one for one in placed)
+    engines.run(3000)
+    for record in (setting_record(Setting.PAUSED, True), placement_record(GROUP, placed, wanted)):
+        engines.up[NodeId(1)].propose(record, lambda code, result: None)
+    engines.run(500)
+    assert engines.up[NodeId(1)].cluster.placements[GROUP] == wanted
     engines.start(3)
     engines.run(2000)
     assert engines.up[NodeId(3)].snapshots.receiver.installed

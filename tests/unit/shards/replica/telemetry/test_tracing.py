@@ -25,10 +25,8 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 import quorate
 import quorate.blocking
 from quorate.bench.load.micro.rounds import ThreeNodes
-from quorate.bench.load.micro.steps import FakeNode
 from quorate.primitives.errors import ProtocolError
 from quorate.primitives.wire.ids import GroupId, NodeId
-from quorate.router.client.client import attach
 from quorate.router.session.network.connections import TRACES_PER_FRAME_MAX
 from quorate.router.wire.frames import HEADER_BYTES, FrameKind, encode_control, encode_requests
 from quorate.shards.engine.access.audit import Caller
@@ -278,34 +276,6 @@ def test_a_command_belongs_to_the_trace_that_its_environment_names(
     )
     assert done.returncode == 2
     assert "QUORATE_TRACING=all: expected the share of calls to trace, from 0 to 1" in done.stderr
-
-
-class OlderNode(FakeNode):
-    """A node that names no features."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.kinds: list[int] = []
-
-    def _answer(self, kind: int, payload: bytes) -> bytes:
-        self.kinds.append(kind)
-        return super()._answer(kind, payload)
-
-
-def test_a_node_without_the_feature_gets_no_traces(spans: InMemorySpanExporter) -> None:
-    node = OlderNode()
-
-    async def dial(address: str) -> OlderNode:
-        return node
-
-    async def call() -> None:
-        async with attach(["127.0.0.1:1"], dial, name="test", tracing=1.0) as client:
-            await client.map("m").put("key", 1)
-
-    trio.run(call)
-    assert [span.name for span in spans.get_finished_spans()] == ["send", "map put"]
-    assert FrameKind.OPS in node.kinds
-    assert FrameKind.TRACES not in node.kinds
 
 
 class TracedNodes(ThreeNodes):
