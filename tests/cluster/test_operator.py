@@ -39,10 +39,10 @@ PLANTED = {
         [(f"{HEALTH}/copies.py", "in links.items() if not is_up]", "in ()]")],
     ),
     "two voters stay on one host": (
-        "--real --founders 3 --steps processes --count 2 --seeds 0-8",
+        "--founders 3 --steps processes --count 2 --seeds 0-8",
         "two voters on one",
         [
-            ("shards/engine/balancing/nodes.py", "if usage.host in hosts_with_voter:", "if False:"),
+            ("shards/engine/balancing/nodes.py", "hosts[usage.host].append(usage)", "pass"),
             ("shards/engine/balancing/rules.py", "if len(hosts) < len(usages):", "if False:"),
         ],
     ),
