@@ -508,3 +508,9 @@ def test_an_empty_beginning_of_keys_removes_nothing(run: Run) -> None:
     code, _, error = run("etcd", "remove", "kept", "", "--prefix")
     assert code == 2 and "would remove everything" in error
     assert run("etcd", "get", "kept", "a")[1] == "1\n"
+
+
+def test_resize_sets_the_permits_of_a_new_or_an_existing_semaphore(run: Run) -> None:
+    for permits in ("5", "2"):
+        assert run("semaphore", "resize", "resized", permits)[0] == 0
+        assert json.loads(run("semaphore", "show", "resized", "-w", "json")[1])["permits"] == int(permits)
