@@ -196,10 +196,6 @@ class Held(InterruptProtected):
         - A client revokes a lease of a key space, or deletes the key space. The entries are removed at
           once. Leases with a time to live, and those of etcd, promise nothing: they never expire early, but
           any client with the right to write can revoke them.
-        - The holder's client is an early build of 0.1.0 that gets no deletion notices, and a map in which it
-          has locked a key, or a group that it has joined, is deleted. That deletion waits for at most two of
-          the client's session timeouts. Such a client is not notified of any deletion, unless it leads an
-          election. It keeps a deleted lock until it releases or deletes the lock.
         """
         return 0.0 if self._released else self._lease.remaining()
 
