@@ -8,8 +8,8 @@ release, run this in a checkout of it::
 A test file is public if it starts real nodes, and neither it nor its helpers name anything internal, apart
 from the code that starts servers and commands.
 
-The tests run unchanged, with two allowances for additions. ``quorate cluster upgrade`` prints today's feature
-level, and the release's API page need not describe new names.
+The tests get the changelog's upgrade steps, and two allowances for additions. ``quorate cluster upgrade``
+prints today's feature level, and the release's API page need not describe new names.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The last release's examples, runnable blocks and public tests pass unchanged on today's package."""
+"""The last release's examples, runnable blocks and public tests pass on today's package."""
 
 from __future__ import annotations
 
@@ -24,8 +24,21 @@ from tests.time_limit import allow
 
 pytestmark = pytest.mark.cluster
 
-EXCEPTIONS: Final[dict[str, str]] = {}
-"""The ids of the release's tests that must fail now, each with the wrong result that was corrected."""
+_WITHOUT_CLASS = "tests/cluster/test_differing_machines.py::test_a_node_starts_without_a_class_only_if_no_timer"
+EXCEPTIONS: Final[dict[str, str]] = {
+    "tests/cluster/test_edited_machines.py::"
+    "test_an_edit_after_a_crash_changes_only_later_calls[--reseal Orders:1]": "--reseal is gone.",
+    **{
+        f"{_WITHOUT_CLASS}_or_hold_needs_it[{line}]": "A class has VERSION, not version=."
+        for line in ("self.after(3600, self.run)", "self.hold()", "pass")
+    },
+}
+"""The ids of the release's tests that must fail now, each with the wrong result or the removed feature."""
+UPGRADE_STEPS: Final = {
+    b"(quorate.StateMachine):": b"(quorate.StateMachine, version=1):",
+    b".resize(1)": b".configure(permits=1)",
+}
+"""The edits that the changelog asks for. They are made in the release's tests, but not in its manual."""
 FORBIDS_ADDITIONS: Final = "tests/docs/test_api_page.py::test_the_api_page_describes_every_public_name"
 """This test does not run: the release's manual cannot describe names that came later."""
 
@@ -43,6 +56,9 @@ def tree(tmp_path_factory: pytest.TempPathFactory) -> Path:
         page.write_bytes(
             page.read_bytes().replace(b"\nlevel %d\n" % LEVELS[RELEASES[-1]], b"\nlevel %d\n" % LEVEL)
         )
+    for file in (folder / "tests").rglob("*.py"):
+        for before, after in UPGRADE_STEPS.items():
+            file.write_bytes(file.read_bytes().replace(before, after))
     return folder
 
 

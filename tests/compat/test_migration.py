@@ -16,6 +16,7 @@ import pytest
 from quorate import blocking
 from quorate.bench.harness.nodes.cluster import NAMES
 from quorate.primitives.levels import LEVEL_MIN
+from quorate.shards.replica.interfaces.store import StoreFull
 from quorate.shards.storage.migrations.directory import migrate_directory
 from quorate.shards.storage.store.directory import StoreDirectory, read_node_name
 from quorate.shards.storage.store.rocks import OFFLINE, RocksStore
@@ -96,6 +97,16 @@ class DyingStore:
         if self._writes < 0:
             raise Killed
         return self._store.write(batch)
+
+
+def test_a_migration_on_a_full_disk_ends_with_the_remedy(tmp_path, monkeypatch):
+    unpack(FIXTURES / "store_format_3.tar.xz", tmp_path)
+    monkeypatch.setattr("quorate.shards.storage.migrations.directory._PAUSE_S", 0)
+    with opened(tmp_path / "data") as (directory, store):
+        full = DyingStore(store, 0)
+        full.write = lambda batch: False
+        with pytest.raises(StoreFull, match="free some space"):
+            migrate_directory(directory, full)
 
 
 @pytest.mark.parametrize("fixture", ["store_format_3", "store_level_8"])
