@@ -113,6 +113,7 @@ def send(machine, level, op, args):
     )
 
 
+@pytest.mark.interpreted
 @pytest.mark.parametrize(("op", "args"), NEW_CALLS)
 def test_below_its_level_a_replica_refuses_a_call_as_the_last_release_does(op, args) -> None:
     assert [answer.code for answer in send(Extended(), LEVEL, op, args)] == [Code.OK, Code.OK]
@@ -121,6 +122,7 @@ def test_below_its_level_a_replica_refuses_a_call_as_the_last_release_does(op, a
     assert refused == send(Released(), LEVEL_MIN, op, args)
 
 
+@pytest.mark.interpreted
 def test_below_its_level_a_type_is_unknown() -> None:
     def create(types, level):
         group = small_group(types)
