@@ -44,6 +44,8 @@ def test_the_guides_commands_do_what_it_shows(tmp_path: Path) -> None:
         try:
             assert sum(follow(page, shell.run, lambda name: nodes[name].kill()) for page in PAGES) > 20
         finally:
+            # If a new node cannot start, the page waits for it in silence.
+            print(*(log.read_text() for log in sorted(tmp_path.glob("*.log"))))
             shell.end()
             nodes["n3"].kill()  # It has left the cluster, and so has ended by itself.
 
