@@ -30,6 +30,7 @@ import quorate
 from tests.compat.former import PACKAGES, ROOT, get_name
 
 CONTENTS: Final = (
+    "CHANGELOG.md",
     "README.md",
     "pyproject.toml",
     "docs",

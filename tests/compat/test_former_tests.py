@@ -24,12 +24,15 @@ from tests.time_limit import allow
 
 pytestmark = pytest.mark.cluster
 
-_WITHOUT_CLASS = "tests/cluster/test_differing_machines.py::test_a_node_starts_without_a_class_only_if_no_timer"
+_EDITED, _DIFFERING = "tests/cluster/test_edited_machines.py", "tests/cluster/test_differing_machines.py"
+_UNVERSIONED = "A class without version= is refused."
 EXCEPTIONS: Final[dict[str, str]] = {
-    "tests/cluster/test_edited_machines.py::"
-    "test_an_edit_after_a_crash_changes_only_later_calls[--reseal Orders:1]": "--reseal is gone.",
+    f"{_EDITED}::test_an_edit_after_a_crash_changes_only_later_calls[--reseal Orders:1]": "--reseal is gone.",
+    f"{_EDITED}::test_dev_accepts_every_edit": _UNVERSIONED,
     **{
-        f"{_WITHOUT_CLASS}_or_hold_needs_it[{line}]": "A class has VERSION, not version=."
+        f"{_DIFFERING}::test_a_node_starts_without_a_class_only_if_no_timer_or_hold_needs_it[{line}]": (
+            _UNVERSIONED
+        )
         for line in ("self.after(3600, self.run)", "self.hold()", "pass")
     },
 }

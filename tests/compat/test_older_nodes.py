@@ -38,13 +38,13 @@ def old(request: pytest.FixtureRequest, releases: list[Path]) -> Path:
 
 
 @contextmanager
-def joining(cluster: Cluster, code: Path = CODE) -> Iterator[NodeProcess]:
+def joining(cluster: Cluster, code: Path = CODE, log_level: str = "error") -> Iterator[NodeProcess]:
     """A new node n4 that asks n1 to admit it."""
     port = free_port(1)
     own = ["--name", "n4", "--data", str(cluster.data / "n4"), "--listen", f"127.0.0.1:{port}"]
     own += ["--peer", f"127.0.0.1:{port + PEER_PORTS}"]
     member = f"127.0.0.1:{cluster.port + PEER_PORTS}"
-    node = NodeProcess([*own, "--join", member], cluster.data / "n4.log", code=code)
+    node = NodeProcess([*own, "--join", member], cluster.data / "n4.log", code=code, log_level=log_level)
     try:
         yield node
     finally:
@@ -135,8 +135,8 @@ def test_a_new_node_cannot_join_a_cluster_whose_level_was_not_raised(
         start_all(cluster, release_1_2)
         cluster.stop()
         start_all(cluster, last)
-        with joining(cluster) as node:
-            assert LOW_LEVEL in refused(node)
+        with joining(cluster, log_level="warning") as node:
+            wait_until(lambda: "Below feature level 16, first run `quorate cluster upgrade`" in node.said())
         done = quorate("status", "-w", "simple", url=cluster.url("n1"), code=last)
         assert (done.returncode, "n4" in done.stdout) == (0, False), done.stderr
 

@@ -15,6 +15,7 @@ import trio
 
 from quorate.primitives.backoff import RetryDelays
 from quorate.primitives.errors import ProtocolError
+from quorate.primitives.levels import LEVEL_MIN
 from quorate.router.links.dialing import NO_ANSWER, format_os_error
 from quorate.router.links.link import LinkLost, SocketLink
 from quorate.router.links.network import Network
@@ -141,7 +142,9 @@ async def _exchange_join_frames(
                 return Refusal(RefusalCode.PEER_TOO_OLD, describe_old_release(theirs.name))
             on_welcome(theirs)
             if (objection := find_mixed_release_refusal(hello, [theirs])) is not None:
-                return objection  # A member with release 1.3 would admit this node.
+                # That member would admit this node, and does not say which level its cluster has.
+                advice = f"Below feature level {LEVEL_MIN}, first run `quorate cluster upgrade` with 1.3"
+                return objection._replace(text=f"{objection.text}. {advice}")
             frames.set_size_limit(FOUNDING_BYTES_MAX)
             link.send(encode_peer_frame(PeerFrameKind.JOIN, encode_join_request(request)))
             kind, payload = await frames.next()
