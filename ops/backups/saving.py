@@ -19,7 +19,7 @@ import xxhash
 
 from quorate.ops.backups.archive import CHUNKS, BackupWriter, Kind, count_entries
 from quorate.ops.backups.cuts import Cut, CutLost, is_cut_needed
-from quorate.ops.backups.retention import PART_SUFFIX, next_backup_path, remove_old
+from quorate.ops.backups.retention import PART_SUFFIX, check_replaceable, next_backup_path, remove_old
 from quorate.ops.cli.common import administer
 from quorate.ops.cli.exits import NOT_FOUND, UNAVAILABLE, Failure
 from quorate.primitives.wire.ids import SYSTEM_GROUP
@@ -65,14 +65,15 @@ async def save(
     client: Client, target: Path, *, keep: int | None = None, tell: ProgressCallback = lambda _: None
 ) -> Saved:
     """Saves a backup to the file ``target``, or as a new file into the directory ``target``. Backups in a
-    directory share the rows that have not changed. A file that exists is replaced once the new one is
-    complete.
+    directory share the rows that have not changed. An earlier backup of this cluster is replaced once the new
+    one is complete.
 
     Each group is saved as of a single moment, but that moment differs between groups. The backup contains
     each transaction either completely or not at all; see ``cuts.py``. ``keep`` is the number of backups to
     keep in the directory. ``tell`` is a progress callback that is called before each group. Raises Failure.
     """
     with _open_destination(target) as (path, chunks):
+        check_replaceable(path, (await client.shard_map()).cluster_id.hex())
         with _new_file(path) as file:
             writer = BackupWriter(file, chunks)
 

@@ -63,7 +63,7 @@ async def save(
     """Save a backup of the whole cluster while it serves.
 
     A directory gets a new file, which stores only what has changed since the other backups there. An existing
-    file is replaced once the new backup is complete.
+    file must be empty, or a backup of this cluster. It is replaced once the new backup is complete.
 
     Parameters
     ----------

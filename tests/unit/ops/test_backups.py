@@ -23,7 +23,7 @@ from quorate.ops.backups.archive import (
     Kind,
     chunk_path,
 )
-from quorate.ops.backups.retention import backups_in, next_backup_path, remove_old
+from quorate.ops.backups.retention import backups_in, check_replaceable, next_backup_path, remove_old
 from quorate.ops.cli.common import administer
 from quorate.ops.cli.exits import Failure
 from quorate.ops.commands.cluster.changes import until_slots_rest
@@ -232,11 +232,13 @@ def write_backup(
     value: bytes = b"value",
     cluster: bytes = b"63",
     time: float = 1.5,
+    successor: bytes = b"",
 ) -> None:
     """A small backup whose group 1 has all slots."""
     with path.open("wb") as file:
         writer = BackupWriter(file, chunks)
-        writer.add(Kind.ABOUT, b'{"cluster": "%s", "time": %r}' % (16 * cluster, time))
+        cluster_id = 15 * cluster + (successor or cluster)
+        writer.add(Kind.ABOUT, b'{"cluster": "%s", "time": %r}' % (cluster_id, time))
         for group in groups:
             slots = dict.fromkeys(range(SLOTS if group else 0), 1)
             head = encode_state_head(StateHead(SNAPSHOT_VERSION, 1, 1, 1, slots))
@@ -443,10 +445,33 @@ def test_a_renamed_backup_stays_whole_and_counts_by_its_own_time(tmp_path: Path,
     assert restoring.find_newest(tmp_path) == kept
 
 
-def test_backups_of_another_cluster_are_named(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    former, last = save_at(tmp_path, 1.0, keep=1, cluster=b"64"), save_at(tmp_path, 2.0, keep=1)
-    assert restoring.find_newest(tmp_path) == last
-    assert f"another cluster, {'64' * 16}, is {former}" in capsys.readouterr().err
+def test_no_backup_is_chosen_among_those_of_unrelated_clusters(tmp_path: Path) -> None:
+    full, empty = save_at(tmp_path, 1.0, keep=1, cluster=b"64"), save_at(tmp_path, 2.0, keep=1)
+    with pytest.raises(Failure, match=f"{empty} and {full} are backups of unrelated clusters: name one file"):
+        restoring.find_newest(tmp_path)
+    assert restoring.find_newest(full) == full
+
+
+def test_backups_from_before_a_restore_are_named(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    before, after = tmp_path / "before.backup", tmp_path / "after.backup"
+    write_backup(before, time=1.0, cluster=b"64")
+    write_backup(after, time=2.0, cluster=b"64", successor=b"65")
+    assert restoring.find_newest(tmp_path) == after
+    assert f"another cluster, {'64' * 16}, is {before}" in capsys.readouterr().err
+
+
+def test_a_backup_replaces_only_an_empty_file_or_a_backup_of_its_lineage(tmp_path: Path) -> None:
+    path = tmp_path / "daily"
+    check_replaceable(path, "64" * 16)
+    path.touch()
+    check_replaceable(path, "64" * 16)
+    path.write_text("notes")
+    with pytest.raises(Failure, match="is no readable backup: choose another name"):
+        check_replaceable(path, "64" * 16)
+    write_backup(path, cluster=b"64")
+    check_replaceable(path, "64" * 15 + "65")
+    with pytest.raises(Failure, match=f"is a backup of another cluster, {'64' * 16}"):
+        check_replaceable(path, "65" * 16)
 
 
 def test_a_damaged_backup_does_not_take_the_place_of_a_whole_one(tmp_path: Path) -> None:
