@@ -32,6 +32,7 @@ from quorate.ops.commands.data.following import declare_watch
 from quorate.ops.commands.data.typed import Commands
 from quorate.ops.jobs.child import GRACE_S
 from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, run_holding
+from quorate.primitives.handles.holding import Held
 from quorate.primitives.types.group.handle import Group, Member, Reply
 from quorate.router.client.client import Client
 
@@ -72,7 +73,7 @@ def join(
     text
         Store the metadata as text, even if it parses as JSON.
     session_timeout
-        If this host fails, the others see the member leave after this long.
+        If this host fails, the others see the member leave after this long, plus 1.6 times --grace.
     stay
         If the session ends, list the member as lost for this long, so that it can come back.
     grace
@@ -81,9 +82,9 @@ def join(
     value = None if metadata is None else parse_value(metadata, as_text=text)
 
     @asynccontextmanager
-    async def hold(client: Client) -> AsyncIterator[int | None]:
+    async def hold(client: Client) -> AsyncIterator[Held]:
         async with await client.group(name).join(id, value, grace=stay) as membership:
-            yield membership.token
+            yield membership
 
     return run_holding(
         "membership in", name, command, hold, common, session_timeout=session_timeout, grace=grace

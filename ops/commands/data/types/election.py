@@ -33,6 +33,7 @@ from quorate.ops.commands.data.following import follow
 from quorate.ops.commands.data.typed import Commands
 from quorate.ops.jobs.child import GRACE_S
 from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, run_holding
+from quorate.primitives.handles.holding import Held
 from quorate.primitives.types.election.handle import Deposed, Election, Leadership
 from quorate.router.client.client import Client
 
@@ -69,16 +70,16 @@ def run(
     text
         Store the data as text, even if it parses as JSON.
     session_timeout
-        If this host fails, another candidate leads after this long.
+        If this host fails, another candidate leads after this long, plus 1.6 times --grace.
     grace
         Time from TERM to KILL if the leadership is lost.
     """
     candidate_data = socket.gethostname() if data is None else parse_value(data, as_text=text)
 
     @asynccontextmanager
-    async def hold(client: Client) -> AsyncIterator[int | None]:
+    async def hold(client: Client) -> AsyncIterator[Held]:
         async with client.election(name).campaign(candidate_data) as term:
-            yield term.term
+            yield term
 
     return run_holding(
         "leadership of",

@@ -64,6 +64,7 @@ from quorate.ops.jobs.child import GRACE_S
 from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, Job, run_holding
 from quorate.primitives.errors import PermissionDenied, ProtocolError, Unavailable
 from quorate.primitives.handles.handle import run_concurrently
+from quorate.primitives.handles.holding import Held
 from quorate.primitives.types.work_queue.handle import Task, WorkQueue
 from quorate.primitives.types.work_queue.handle_failures import DEFAULT_BLOCK_PAUSE, make_retry_policy
 from quorate.primitives.wire.together import format_name
@@ -159,7 +160,7 @@ def run(
     retry_max
         Double the --retry-in time with each attempt, up to this limit.
     session_timeout
-        If this host fails, another worker gets the task after this long.
+        If this host fails, another worker gets the task after this long, plus 1.6 times --grace.
     grace
         Time from TERM to KILL if the task is lost.
     """
@@ -168,10 +169,10 @@ def run(
     job = Job()
 
     @asynccontextmanager
-    async def hold(client: Client) -> AsyncIterator[int | None]:
+    async def hold(client: Client) -> AsyncIterator[Held]:
         async with await client.work_queue(name).take(retry_in=retry_in, retry_max=retry_max) as task:
             job.environment = _task_environment(task)
-            yield task.token
+            yield task
             if job.code and job.is_stopped:
                 await task.release()
             elif job.is_killed:  # The task itself may have caused an OOM kill, so the attempt counts.
