@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 import pytest
 
@@ -14,7 +15,30 @@ from tests.helpers.waiting import GUARD_S, wait_until
 pytestmark = pytest.mark.cluster
 
 
-@pytest.mark.parametrize("ending", [SystemExit, KeyboardInterrupt, ValueError])
+def end_with(error, client):
+    with pytest.raises(error), client:
+        raise error
+
+
+def end_normally(client):
+    with client:
+        pass
+
+
+def close_twice(client):
+    with client:
+        client.close()
+
+
+ENDINGS = {
+    **{error.__name__: partial(end_with, error) for error in (SystemExit, KeyboardInterrupt, ValueError)},
+    "normal": end_normally,
+    "close": quorate.blocking.Client.close,
+    "close twice": close_twice,
+}
+
+
+@pytest.mark.parametrize("ending", ENDINGS)
 def test_a_thread_is_told_and_keeps_its_lock_until_it_leaves_the_block(node, client, ending):
     has_entered, is_told = threading.Event(), threading.Event()
     exiting, seen = quorate.blocking.connect(node.url), []
@@ -32,8 +56,7 @@ def test_a_thread_is_told_and_keeps_its_lock_until_it_leaves_the_block(node, cli
     with ThreadPoolExecutor() as threads:
         threads.submit(work)
         assert has_entered.wait(GUARD_S)
-        with pytest.raises(ending), exiting:
-            raise ending
+        ENDINGS[ending](exiting)
     assert seen == [True, True, quorate.ClientClosed, "kept"]
     assert exiting._thread._ended.wait(GUARD_S)
     client.lock("exiting").acquire(timeout=GUARD_S).release()
