@@ -65,7 +65,7 @@ def run(
         Number of parties, 2 by default, if this command creates the barrier; an existing barrier must have
         the same number.
     session_timeout
-        If this host fails, the others continue after this long, plus 1.6 times --grace.
+        If this host fails, the others continue after this long, plus the time to stop COMMAND.
     grace
         Time from TERM to KILL if the session is lost.
     """

@@ -73,7 +73,7 @@ def join(
     text
         Store the metadata as text, even if it parses as JSON.
     session_timeout
-        If this host fails, the others see the member leave after this long, plus 1.6 times --grace.
+        If this host fails, the others see the member leave after this long, plus the time to stop COMMAND.
     stay
         If the session ends, list the member as lost for this long, so that it can come back.
     grace

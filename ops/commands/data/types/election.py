@@ -70,7 +70,7 @@ def run(
     text
         Store the data as text, even if it parses as JSON.
     session_timeout
-        If this host fails, another candidate leads after this long, plus 1.6 times --grace.
+        If this host fails, another candidate leads after this long, plus the time to stop COMMAND.
     grace
         Time from TERM to KILL if the leadership is lost.
     """

@@ -22,9 +22,9 @@ exit code 42
 
 Locks are granted in request order. `--timeout` limits the wait for the lock, not COMMAND.
 
-If its host is cut off, COMMAND is stopped before the next holder starts. For that, `quorate` adds 1.6 times
-`--grace` to its lease, and sends TERM once only `--grace` is left. So by default, a dead host's lock is free
-after 18 s.
+If its host is cut off, COMMAND is stopped before the next holder starts. That takes `--grace` and one
+second. `quorate` adds 1.6 times this time to its lease, and sends TERM once only this time is left. So by
+default, a dead host's lock is free after about 20 s.
 
 COMMAND can briefly run without its lock. That can happen after its host or container was paused, if all
 `quorate` processes are killed at once, or if COMMAND runs as another user and cannot be stopped. So the
@@ -122,7 +122,7 @@ def run(
     no_wait
         Give up at once if another session holds the lock.
     session_timeout
-        If this host fails, others get the lock after this long, plus 1.6 times --grace.
+        If this host fails, others get the lock after this long, plus the time to stop COMMAND.
     grace
         Time from TERM to KILL if the lock is lost.
     """

@@ -61,7 +61,7 @@ def run(
     no_wait
         Give up at once if too few permits are free.
     session_timeout
-        If this host fails, others get the permit after this long, plus 1.6 times --grace.
+        If this host fails, others get the permit after this long, plus the time to stop COMMAND.
     grace
         Time from TERM to KILL if the permit is lost.
     """

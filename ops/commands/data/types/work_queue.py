@@ -160,7 +160,7 @@ def run(
     retry_max
         Double the --retry-in time with each attempt, up to this limit.
     session_timeout
-        If this host fails, another worker gets the task after this long, plus 1.6 times --grace.
+        If this host fails, another worker gets the task after this long, plus the time to stop COMMAND.
     grace
         Time from TERM to KILL if the task is lost.
     """
