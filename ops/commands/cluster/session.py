@@ -5,7 +5,7 @@ leases that a session holds or waits for, and `waiting` only those that it waits
 
 ```console
 $ quorate lock run held -- sh -c 'quorate session show $QUORATE_SESSION -w jsonl'
-{"group": ..., "id": "...", ..., "timeout_ms": 10000, ..., "ending": false, "holdings": 1, "waiting": 0}
+{"group": ..., "id": "...", ..., "timeout_ms": 19600, ..., "ending": false, "holdings": 1, "waiting": 0}
 $ quorate session end 00000000000000000000000000000000; echo "exit code $?"
 quorate: there is no session 00000000000000000000000000000000; `quorate session ls` lists them
 exit code 3

@@ -26,7 +26,7 @@ from quorate.primitives.types.read_write_lock.handle import ReadGrant, ReadWrite
 from quorate.router.client.client import Client
 
 _HELPS: Final = {
-    "session_timeout": "If this host fails, others get the lock after this long, plus the time to stop COMMAND.",
+    "session_timeout": "If this host fails, the lock is free after this long, plus the time to stop COMMAND.",
     "grace": "Time from TERM to KILL if the lock is lost.",
 }
 
