@@ -25,10 +25,14 @@ from tests.time_limit import allow
 pytestmark = pytest.mark.cluster
 
 _EDITED, _DIFFERING = "tests/cluster/test_edited_machines.py", "tests/cluster/test_differing_machines.py"
+_EXAMPLE = "tests/docs/test_examples.py::test_example_does_what_it_shows"
 _UNVERSIONED = "A class without version= is refused."
 EXCEPTIONS: Final[dict[str, str]] = {
     f"{_EDITED}::test_an_edit_after_a_crash_changes_only_later_calls[--reseal Orders:1]": "--reseal is gone.",
     f"{_EDITED}::test_dev_accepts_every_edit": _UNVERSIONED,
+    f"{_EXAMPLE}[docs/reference/commands.generated.md:5089]": (
+        "The lease of `lock run` did not cover its grace period."
+    ),
     **{
         f"{_DIFFERING}::test_a_node_starts_without_a_class_only_if_no_timer_or_hold_needs_it[{line}]": (
             _UNVERSIONED
