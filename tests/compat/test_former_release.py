@@ -18,7 +18,6 @@ from quorate.primitives.levels import LEVEL, LEVEL_MIN
 from quorate.primitives.version import VERSION
 from quorate.primitives.wire.codec import encode_key
 from tests.compat.everything import REPLACED, SHARED
-from tests.compat.former import RELEASES, VERSIONS
 from tests.compat.small_client import COUNTER_TYPE, MAP_TYPE, SmallClient
 from tests.compat.upgrading import use_every_handle
 from tests.helpers.devprocess import CODE, free_port, quorate
@@ -28,18 +27,13 @@ from tests.helpers.waiting import wait_until
 pytestmark = [pytest.mark.cluster, pytest.mark.long("releases")]
 
 
-@pytest.fixture(scope="module")
-def last(releases: list[Path]) -> Path:
-    return releases[RELEASES.index(VERSIONS["1.3"])]
-
-
 def use_the_command_line(url: str, code: Path) -> None:
     """Runs a command under a lock."""
     done = quorate("lock", "run", "nightly", "--", "echo", "done", url=url, code=code)
     assert (done.returncode, done.stdout, done.stderr) == (0, "done\n", "")
 
 
-def test_todays_client_and_command_line_work_at_a_former_node(tmp_path: Path, last: Path) -> None:
+def test_todays_client_and_command_line_work_at_a_former_node(tmp_path: Path, last_release: Path) -> None:
     port = free_port(1)
     node = NodeProcess(
         [
@@ -55,7 +49,7 @@ def test_todays_client_and_command_line_work_at_a_former_node(tmp_path: Path, la
             f"127.0.0.1:{port + 100}",
         ],
         tmp_path / "errors",
-        code=last,
+        code=last_release,
     )
     try:
         node.wait_until_ready()
@@ -67,10 +61,10 @@ def test_todays_client_and_command_line_work_at_a_former_node(tmp_path: Path, la
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory, last: Path) -> Iterator[Cluster]:
+def cluster(tmp_path_factory: pytest.TempPathFactory, last_release: Path) -> Iterator[Cluster]:
     """Three nodes, the first of release 1.3."""
     with a_cluster(tmp_path_factory.mktemp("data"), groups=2) as running:
-        running.start("n1", code=last)
+        running.start("n1", code=last_release)
         running.start("n2", "n3")
         running.wait_until_ready("n1", "n2", "n3")
         yield running
@@ -102,13 +96,13 @@ def shared(cluster: Cluster) -> dict[Any, Any]:
     return trio.run(get)
 
 
-def test_a_former_client_and_command_line_work_at_todays_nodes(last: Path, cluster: Cluster) -> None:
+def test_a_former_client_and_command_line_work_at_todays_nodes(last_release: Path, cluster: Cluster) -> None:
     keys = share_dicts(cluster)
-    use_every_handle("write", cluster.url("n2"), last)
+    use_every_handle("write", cluster.url("n2"), last_release)
     assert keys
     assert shared(cluster) == dict.fromkeys(keys, REPLACED)
     use_every_handle("read", cluster.url("n1"), CODE)
-    use_the_command_line(cluster.url("n3"), last)
+    use_the_command_line(cluster.url("n3"), last_release)
 
 
 def test_replicas_of_both_releases_are_alike(cluster: Cluster) -> None:
@@ -135,10 +129,10 @@ def test_status_tells_which_nodes_run_an_older_release_and_whether_their_replica
 
 
 def test_status_works_between_the_last_release_and_todays_while_a_node_is_down(
-    tmp_path: Path, last: Path
+    tmp_path: Path, last_release: Path
 ) -> None:
     with a_cluster(tmp_path, groups=1) as mixed:
-        mixed.start("n1", code=last)
+        mixed.start("n1", code=last_release)
         mixed.start("n2", "n3")
         mixed.wait_until_ready(*NAMES)
         mixed.kill("n3")
@@ -152,7 +146,7 @@ def test_status_works_between_the_last_release_and_todays_while_a_node_is_down(
         table = quorate("status", url=mixed.url("n2")).stdout
         assert re.search(r" n3 .* no +- +-$", table, re.MULTILINE), table
         for words in (["status"], ["status", "-w", "simple"], ["top", "--count", "1"]):
-            done = quorate(*words, url=mixed.url("n2"), code=last)
+            done = quorate(*words, url=mixed.url("n2"), code=last_release)
             assert (done.returncode, "n2" in done.stdout) == (0, True), done.stderr
 
 

@@ -26,11 +26,6 @@ LOW_LEVEL = (
 )
 
 
-@pytest.fixture(scope="module")
-def last(releases: list[Path]) -> Path:
-    return releases[RELEASES.index(VERSIONS["1.3"])]
-
-
 @pytest.fixture(params=[RELEASES[0], VERSIONS["1.2"]], ids=["first", "1.2"])
 def old(request: pytest.FixtureRequest, releases: list[Path]) -> Path:
     """The first release, whose greeting has no feature levels, and the last one that is too old."""
@@ -103,7 +98,7 @@ def test_an_old_node_that_dials_a_running_cluster_stops_and_the_members_serve(
 
 
 def test_nodes_that_lack_the_level_of_a_cluster_cannot_join_it(
-    tmp_path: Path, release_1_2: Path, last: Path
+    tmp_path: Path, release_1_2: Path, last_release: Path
 ) -> None:
     with a_cluster(tmp_path, groups=1) as cluster:
         start_all(cluster)
@@ -111,7 +106,7 @@ def test_nodes_that_lack_the_level_of_a_cluster_cannot_join_it(
             assert f"n4 {TOO_OLD}" in refused(node)
         shutil.rmtree(tmp_path / "n4")
         (tmp_path / "n4.log").unlink()
-        with joining(cluster, last) as node:
+        with joining(cluster, last_release) as node:
             assert f"does not know the cluster's level {LEVEL}: install the release" in refused(node)
         assert [node["name"] for node in cluster.status(name="n1")["nodes"]] == list(NAMES)
 
@@ -129,20 +124,20 @@ def test_a_new_node_neither_enters_nor_stops_an_old_cluster(tmp_path: Path, old:
 
 
 def test_a_new_node_cannot_join_a_cluster_whose_level_was_not_raised(
-    tmp_path: Path, release_1_2: Path, last: Path
+    tmp_path: Path, release_1_2: Path, last_release: Path
 ) -> None:
     with a_cluster(tmp_path, groups=1) as cluster:
         start_all(cluster, release_1_2)
         cluster.stop()
-        start_all(cluster, last)
+        start_all(cluster, last_release)
         with joining(cluster, log_level="warning") as node:
             wait_until(lambda: "Below feature level 16, first run `quorate cluster upgrade`" in node.said())
-        done = quorate("status", "-w", "simple", url=cluster.url("n1"), code=last)
+        done = quorate("status", "-w", "simple", url=cluster.url("n1"), code=last_release)
         assert (done.returncode, "n4" in done.stdout) == (0, False), done.stderr
 
 
 def test_a_peer_that_believes_in_a_lower_level_stops_no_member(
-    tmp_path: Path, release_1_2: Path, last: Path
+    tmp_path: Path, release_1_2: Path, last_release: Path
 ) -> None:
     """A copy of n3 from before the level was raised stands for a node that lags behind in group 0."""
     with a_cluster(tmp_path, groups=1) as cluster:
@@ -150,18 +145,20 @@ def test_a_peer_that_believes_in_a_lower_level_stops_no_member(
         start_all(cluster, release_1_2)
         cluster.stop()
         shutil.copytree(tmp_path / "n3", tmp_path / "copy")
-        start_all(cluster, last)
-        wait_until(lambda: quorate("cluster", "upgrade", url=cluster.url(), code=last).returncode == 0)
-        assert_serves(cluster, "n1", last)
+        start_all(cluster, last_release)
+        wait_until(
+            lambda: quorate("cluster", "upgrade", url=cluster.url(), code=last_release).returncode == 0
+        )
+        assert_serves(cluster, "n1", last_release)
         # Hashing makes each replica store what it has applied.
-        assert quorate("status", "--hashes", url=cluster.url(), code=last).returncode == 0
+        assert quorate("status", "--hashes", url=cluster.url(), code=last_release).returncode == 0
         cluster.stop()
         shutil.rmtree(tmp_path / "n3")
         shutil.copytree(tmp_path / "copy", tmp_path / "n3")
         cluster.start("n1", "n2")
         cluster.wait_until_ready("n1", "n2")
 
-        cluster.start("n3", code=last)
+        cluster.start("n3", code=last_release)
         for name in ("n1", "n2"):
             wait_for_log(cluster, name, f"the cluster of n3 {LOW_LEVEL}")
         cluster.kill("n3")
@@ -176,11 +173,11 @@ def test_a_peer_that_believes_in_a_lower_level_stops_no_member(
 
 @pytest.mark.parametrize("older", [["n1"], ["n3"], ["n1", "n2"]], ids="+".join)
 def test_initial_members_of_both_releases_form_a_cluster_with_equal_replicas(
-    tmp_path: Path, last: Path, older: list[str]
+    tmp_path: Path, last_release: Path, older: list[str]
 ) -> None:
     with a_cluster(tmp_path, groups=1) as cluster:
         for name in NAMES:
-            cluster.start(name, code=last if name in older else CODE)
+            cluster.start(name, code=last_release if name in older else CODE)
         cluster.wait_until_ready(*NAMES)
         status = cluster.status("--hashes", name="n3")
         assert (status["level"], status["hashes_missing"]) == (LEVEL_MIN, [])

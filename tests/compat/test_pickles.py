@@ -16,7 +16,7 @@ import pytest
 import quorate
 import quorate.blocking
 from quorate.ops.integrations.pickles import unpickle
-from tests.compat.former import ON_DATABASE, RELEASES, VERSIONS, take_former_release
+from tests.compat.former import ON_DATABASE, RELEASES, take_former_release
 from tests.compat.public_api import MODULES
 from tests.helpers.waiting import GUARD_S
 
@@ -36,11 +36,6 @@ def oldest(tmp_path_factory):
     return take_former_release(tmp_path_factory.mktemp("oldest"), INTERNAL_PATHS)
 
 
-@pytest.fixture(scope="module")
-def last(tmp_path_factory):
-    return take_former_release(tmp_path_factory.mktemp("last"), VERSIONS["1.3"])
-
-
 def run(folder, program, given=b""):
     return subprocess.run(
         [sys.executable, "-c", f"import pickle, quorate, sys\n{program}"],
@@ -57,9 +52,13 @@ def pickled_in(folder, expression):
     return run(folder, f"pickle.dump({expression}, sys.stdout.buffer)")
 
 
-def test_pickles_pass_between_the_last_release_and_today(last):
-    run(last, f"assert repr(pickle.load(sys.stdin.buffer)) == repr({OBJECTS})", pickle.dumps(eval(OBJECTS)))
-    assert repr(pickle.loads(pickled_in(last, OBJECTS))) == repr(eval(OBJECTS))
+def test_pickles_pass_between_the_last_release_and_today(last_release):
+    run(
+        last_release,
+        f"assert repr(pickle.load(sys.stdin.buffer)) == repr({OBJECTS})",
+        pickle.dumps(eval(OBJECTS)),
+    )
+    assert repr(pickle.loads(pickled_in(last_release, OBJECTS))) == repr(eval(OBJECTS))
 
 
 @pytest.mark.long("releases", but_first=True)
@@ -80,10 +79,10 @@ def test_the_pickled_classes_and_functions_of_a_release_are_those_of_today(relea
     assert loaded == {(module, name): getattr(import_module(module), name) for module, name in loaded}
 
 
-@pytest.mark.parametrize("release", ["oldest", "last"])
+@pytest.mark.parametrize("release", ["oldest", "last_release"])
 def test_a_config_keeps_its_fields_although_others_have_come_and_gone(release, request):
     fields = "name='n1', data='d', listen='127.0.0.1:1', groups=4, slow_ms=7"
-    removed = ", reseal=['Orders:1']" if release == "last" else ""
+    removed = ", reseal=['Orders:1']" if release == "last_release" else ""
     data = pickled_in(request.getfixturevalue(release), f"quorate.ReplicaConfig({fields}{removed})")
     assert pickle.loads(data) == eval(f"quorate.ReplicaConfig({fields})")
 
