@@ -28,12 +28,12 @@
 	install-peers-fast install-faults install-browser install-kubernetes install-kubelets lock clean
 
 # The interpreter for .venv, unless PYTHON names one: the first of these on the whole PATH that can run a node and
-# was built with optimizations, or else the first that runs and is Python 3.11 or newer.
-CANDIDATES = python3.11 python3.12 python3.13 python3.14 python3
+# was built with optimizations, or else the first that runs and is Python 3.14 or newer.
+CANDIDATES = python3.14 python3
 PREFERRED_PYTHON = $(shell IFS=:; for p in $(CANDIDATES); do for folder in $$PATH; do \
 	"$$folder/$$p" -I shards/runtime/process/interpreter.py >/dev/null 2>&1 && echo "$$folder/$$p" && exit; done; done)
 FIRST_PYTHON = $(shell for p in $(CANDIDATES); do \
-	"$$p" -c 'import sys; sys.exit(sys.version_info < (3, 11))' >/dev/null 2>&1 && echo "$$p" && break; done)
+	"$$p" -c 'import sys; sys.exit(sys.version_info < (3, 14))' >/dev/null 2>&1 && echo "$$p" && break; done)
 PYTHON ?= $(or $(PREFERRED_PYTHON),$(FIRST_PYTHON))
 
 VENV := .venv
@@ -51,7 +51,7 @@ PIP_LOCKED = $(BIN)/python -m pip install --quiet --disable-pip-version-check --
 PIP_PROJECT := $(BIN)/python -m pip install --quiet --quiet --disable-pip-version-check --no-index --no-deps \
 	--no-build-isolation --editable .
 PIP_WHEEL := $(BIN)/python -m pip wheel --quiet --disable-pip-version-check --no-index --no-deps --no-build-isolation
-UV_COMPILE := $(BIN)/uv pip compile --quiet --universal --python-version 3.11 --generate-hashes --no-header \
+UV_COMPILE := $(BIN)/uv pip compile --quiet --universal --python-version 3.14 --generate-hashes --no-header \
 	--no-emit-index-url --no-annotate
 
 # Tests start many processes, and each worker imports all tests. Without bytecode files they would compile everything
@@ -189,12 +189,11 @@ install-docs: $(VENV)/.installed-docs
 install-dev: $(VENV)/.installed-dev
 
 $(BIN)/python:
-	@test -n "$(PYTHON)" || { echo "make: no Python 3.11 or newer among: $(CANDIDATES)" >&2; exit 1; }
+	@test -n "$(PYTHON)" || { echo "make: no Python 3.14 or newer among: $(CANDIDATES)" >&2; exit 1; }
 	@$(PYTHON) -I shards/runtime/process/interpreter.py || echo "make: this Python lacks optimizations or headers," \
 		"or is too new for a node; docs/start/install.md says which one to use"
 	$(PYTHON) -m venv $(VENV)
 
-# The pip that comes with Python 3.11 takes twice as long to install the rest.
 $(VENV)/.installed: requirements/pip.lock requirements/install.lock pyproject.toml primitives/version.py \
 		| $(BIN)/python
 	$(PIP_LOCKED) -r requirements/pip.lock

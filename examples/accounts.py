@@ -55,7 +55,7 @@ async def book(client: quorate.Client, kind: type, user: str, amount: int) -> st
             await client.transact(step(grant.check), step(accounts.put, user, account))
     except quorate.ConditionFailed:
         return "not booked: try again"
-    except (quorate.SessionLost, quorate.OutcomeUnknown):
+    except quorate.SessionLost, quorate.OutcomeUnknown:
         return "interrupted: check the balance"
     return str(account)
 

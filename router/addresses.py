@@ -125,7 +125,7 @@ def parse_ip_address(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address
         if ":" not in host:
             return ipaddress.IPv4Address(socket.inet_aton(host))
         address = ipaddress.IPv6Address(host)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return address.ipv4_mapped or address
 

@@ -37,7 +37,7 @@ def write_line(stream: Any, line: str, priority: int = INFO) -> None:
         return  # Python sets the stream to None if the program was started without it.
     try:
         descriptor = stream.fileno()
-    except (AttributeError, OSError, ValueError):
+    except AttributeError, OSError, ValueError:
         descriptor = -1
     try:
         if descriptor < 0:  # A custom stream without a descriptor, as in a notebook.
@@ -54,5 +54,5 @@ def write_line(stream: Any, line: str, priority: int = INFO) -> None:
         while unwritten and poll.poll(0):
             unwritten = unwritten[os.write(descriptor, unwritten[:_CHUNK_BYTES]) :]
             (_partial_line_descriptors.add if unwritten else _partial_line_descriptors.discard)(descriptor)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return  # There is nowhere to report it.

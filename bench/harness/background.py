@@ -64,7 +64,7 @@ class BackgroundWriters:
         try:
             self._parent_pipe.send(None)
             return Latency(*self._parent_pipe.recv())
-        except (EOFError, OSError):
+        except EOFError, OSError:
             raise RuntimeError("the callers of the small map have exited unexpectedly") from None
 
     def measure(self, seconds: float) -> Latency:

@@ -201,7 +201,7 @@ def said(command: Sequence[str]) -> str:
             timeout=30,
             check=False,
         )
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return ""
     return result.stdout
 

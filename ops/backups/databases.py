@@ -119,7 +119,7 @@ def restore(
             summary, restored, admission = fill_store(
                 path, store, NODE_NAME, store_id, options, lock_wait_s=lock_wait_s
             )
-        except (BackupDamaged, StoreFailed):
+        except BackupDamaged, StoreFailed:
             notice(
                 f"the schema {schema} waits for another restore; to free it, run {journal.drop_statements}"
             )

@@ -328,7 +328,7 @@ def is_chunk_boundary(key: bytes, size: int, chunk_size: int) -> bool:
     return key_hash * CHUNK_BYTES < size << 32 or chunk_size >= _CHUNK_BYTES_MAX
 
 
-async def _read_rows(read: Callable[[int], Awaitable[bytes]]) -> AsyncGenerator[tuple[bytes, bytes], None]:
+async def _read_rows(read: Callable[[int], Awaitable[bytes]]) -> AsyncGenerator[tuple[bytes, bytes]]:
     """Yields the rows of a group's state transfer, as (key, encoded row) pairs. The first and the last pair
     have an empty key. They carry the transfer's header and trailer instead of a row. ``read(n)`` returns the
     transfer's ``n``-th piece."""

@@ -46,7 +46,7 @@ class Mirror:
         inbox = self._inbox
         try:
             events = inbox.take()
-        except (Compacted, Deleted, WatchOverflow, _Cleared):
+        except Compacted, Deleted, WatchOverflow, _Cleared:
             self.close()
             return self.update()
         except Exception:

@@ -54,7 +54,7 @@ def is_restored(data: Path, backup: Path, *, is_running: bool) -> bool:
         chosen = find_newest(backup)
         if name is None:  # A restore without a record took the newest backup.
             return backup.is_dir() and chosen.stat().st_mtime <= (data / "admission").stat().st_mtime
-    except (Failure, OSError):
+    except Failure, OSError:
         return False
     return name == chosen.name
 

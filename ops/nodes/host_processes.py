@@ -110,7 +110,7 @@ def _is_unused(directory: Path) -> bool:
             closing(RocksStore.open(store_directory, OFFLINE)) as store,
         ):
             return not list(store.replicas())
-    except (DirectoryRefused, StoreDamaged, StoreFailed):
+    except DirectoryRefused, StoreDamaged, StoreFailed:
         return False
 
 

@@ -121,7 +121,7 @@ def _revoke(directory: Path, name: str) -> int:
         raise Failure(f"{path} or {ca_path} cannot be used: {error}") from None
     try:
         certificate.verify_directly_issued_by(authority)
-    except (InvalidSignature, TypeError, ValueError):
+    except InvalidSignature, TypeError, ValueError:
         raise Failure(f"{path} was not signed by the CA in {directory}") from None
     now = datetime.now(UTC).replace(microsecond=0)
     numbers.add(certificate.serial_number)

@@ -44,7 +44,7 @@ def _awaited_names(function: Callable[..., Any], is_result_awaited: bool) -> set
     try:
         source = inspect.getsource(function)
         tree = ast.parse(f"if True:\n{source}" if source[0].isspace() else source)
-    except (OSError, SyntaxError, TypeError):  # The function's source is not available.
+    except OSError, SyntaxError, TypeError:  # The function's source is not available.
         return set()
     awaited_expressions: list[ast.expr] = []
     assignments: list[tuple[ast.expr, ast.expr]] = []

@@ -47,7 +47,7 @@ class Completion:
         """Blocks until the operation is done. Raises ``StartError`` if a node does not start."""
         self._wait()
 
-    def __await__(self) -> Generator[Any, Any, None]:
+    def __await__(self) -> Generator[Any, Any]:
         return anyio.to_thread.run_sync(self.wait, abandon_on_cancel=True).__await__()
 
 

@@ -81,7 +81,7 @@ def quorate_client(quorate_cluster: Cluster, request: pytest.FixtureRequest) -> 
 
 
 @pytest.hookimpl(hookwrapper=True, tryfirst=True)  # Before other plugins wrap the async fixtures.
-def pytest_fixture_setup(fixturedef: Any, request: Any) -> Generator[None, Any, None]:
+def pytest_fixture_setup(fixturedef: Any, request: Any) -> Generator[None, Any]:
     """Gives a non-async fixture the blocking client, even in an async test. Such a fixture cannot await the
     async client's calls, so they would do nothing. This needs a hook, because pytest has only one value of
     ``quorate_client`` for each test."""
@@ -177,7 +177,7 @@ def _quorate_either_client(
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, Any, None]:
+def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, Any]:
     """Repairs the cluster after a test, which may have damaged it."""
     failure = None
     arguments = getattr(item, "funcargs", {})

@@ -85,7 +85,7 @@ def value_field(encoded: bytes) -> Line:
     try:
         value = decode_value(encoded)
         is_exact = encode_value(value) == encoded
-    except (TypeError, ValueError, TooLarge):
+    except TypeError, ValueError, TooLarge:
         value, is_exact = None, False
     if is_exact and isinstance(value, bytes):
         return {"value_base64": b64encode(value).decode()}

@@ -46,7 +46,7 @@ def _copy_value(original: Any) -> Any:
         return original
     try:
         return deepcopy(original)
-    except (Error, TypeError):
+    except Error, TypeError:
         return _copy_by_parts(original)
 
 

@@ -72,7 +72,7 @@ async def retry_transient(attempt: Callable[[], Awaitable[T]]) -> T:
             await anyio.sleep(PAUSE_SECONDS)
 
 
-class ResumableGenerator(AsyncGenerator[T, None]):
+class ResumableGenerator(AsyncGenerator[T]):
     """An async generator that stays usable if a wait for its next item is cancelled.
 
     It wraps an ordinary generator, which the function ``begin`` creates. A cancellation ends that inner
@@ -81,10 +81,10 @@ class ResumableGenerator(AsyncGenerator[T, None]):
 
     __slots__ = ("_begin", "_items")
 
-    def __init__(self, begin: Callable[[], AsyncGenerator[T, None]]) -> None:
-        self._begin: Callable[[], AsyncGenerator[T, None]] | None = begin
+    def __init__(self, begin: Callable[[], AsyncGenerator[T]]) -> None:
+        self._begin: Callable[[], AsyncGenerator[T]] | None = begin
         """Creates the underlying generator. None once the iteration has ended."""
-        self._items: AsyncGenerator[T, None] | None = None
+        self._items: AsyncGenerator[T] | None = None
 
     async def asend(self, value: None) -> T:
         """Waits for the next item."""

@@ -10,9 +10,7 @@ each result for None. So a method that may return None has a first overload for 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, Generic, Never, overload
-
-from typing_extensions import TypeVar
+from typing import TYPE_CHECKING, Any, Final, Generic, Never, TypeVar, overload
 
 from quorate.primitives.wire.plain_codec import PLAIN as PLAIN
 from quorate.primitives.wire.plain_codec import Codec as Codec

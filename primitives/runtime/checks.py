@@ -183,7 +183,7 @@ class _ProbeManager:
     async def __aexit__(self, *_: object) -> None:
         self._record_caller()
 
-    def __await__(self) -> Generator[None, None, None]:
+    def __await__(self) -> Generator[None]:
         yield
 
 

@@ -456,7 +456,7 @@ def _dump_model(model: Any, form: _Form) -> Any:
         alias_options = {"by_alias": False}
     try:
         return model.model_dump(round_trip=True, warnings=False, **alias_options)
-    except (TypeError, ValueError):  # pydantic cannot dump a set of models, since dicts have no hash.
+    except TypeError, ValueError:  # pydantic cannot dump a set of models, since dicts have no hash.
         if isinstance(model, sys.modules["pydantic"].RootModel):
             return model.root
         declared_fields = type(model).model_fields

@@ -124,7 +124,7 @@ class Catalog:
 
     async def list_entries(
         self, namespace: str, prefix: str, type_id: int, skipped_groups: Container[int] = ()
-    ) -> AsyncGenerator[ListingEntry, None]:
+    ) -> AsyncGenerator[ListingEntry]:
         """Yields the catalog entries whose names begin with ``prefix``, in order. Fetches one page at a time
         from each group. ``type_id`` selects one type, or all types if it is 0. The groups in
         ``skipped_groups`` are not listed."""

@@ -109,7 +109,7 @@ class Namespaces:
         begins. Returns the start of the page to request next, or None if the group has no more pages."""
         try:
             answer = await self._driver.outcome(call)
-        except (Unavailable, Overloaded):
+        except Unavailable, Overloaded:
             answer = None
         except ProtocolError as error:
             if not str(error).startswith(_NO_GROUP_PREFIX):

@@ -69,7 +69,7 @@ def _read_token(file: Path) -> Token | None:
         return None
     try:
         return Token(*unpack(data))
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         log.error(f"{file} is damaged; run `quorate access recover` again")
         file.unlink(missing_ok=True)
         return None

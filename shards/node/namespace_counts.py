@@ -251,7 +251,7 @@ async def _ask_nodes(
                 totals["waited_s"] = max(totals["waited_s"], use.pop("waited_s", 0))
                 node_totals.update(use)
         # Skip this node. The caller notices that its partitions are missing.
-        except (ProtocolError, Unavailable, trio.TooSlowError):
+        except ProtocolError, Unavailable, trio.TooSlowError:
             continue
         for key, count in node_totals.items():
             # While a leadership moves, two nodes may answer for one group.

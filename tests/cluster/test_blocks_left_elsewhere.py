@@ -166,7 +166,7 @@ async def test_a_lock_that_a_helper_put_on_a_generators_stack_spares_the_reader(
     async def set_up(stack: AsyncExitStack) -> None:
         await stack.enter_async_context(client.lock("lock"))
 
-    async def stacked() -> AsyncGenerator[None, None]:
+    async def stacked() -> AsyncGenerator[None]:
         async with AsyncExitStack() as stack:
             await set_up(stack)
             yield
@@ -292,7 +292,7 @@ async def test_closing_the_client_cancels_the_blocks_of_other_tasks(url: str) ->
 def test_the_end_of_the_loop_closes_open_generators(
     url: str, run: Callable[[Any], None], caplog: pytest.LogCaptureFixture
 ) -> None:
-    async def leading() -> AsyncGenerator[None, None]:
+    async def leading() -> AsyncGenerator[None]:
         connection = quorate.connect(url, session_timeout=10 * GUARD_S)
         async with connection as client, client.lock("lock"), client.election("leader").campaign():
             yield
@@ -324,7 +324,7 @@ def test_wait_for_enters_a_reentrant_lock_again_and_another_task_does_not(url: s
     asyncio.run(main())
 
 
-def blocking_rows(block: Any) -> Generator[Any, None, None]:
+def blocking_rows(block: Any) -> Generator[Any]:
     with block as held:
         yield held
 

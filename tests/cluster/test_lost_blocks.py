@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import gc
-import sys
 import threading
 import time
 import weakref
@@ -312,8 +311,6 @@ def test_a_groups_error_does_not_replace_the_cancellation(url, run, around):
                 try:
                     await run(fail())
                 except* LookupError:
-                    if sys.version_info < (3, 13):  # Later ones cancel the next wait themselves.
-                        await asyncio.sleep(0.01)
                     rounds.append("handled")
                 else:
                     rounds.append("a round after the loss")

@@ -117,7 +117,7 @@ def instance_attributes(kind: type) -> list[str]:
     """The attributes that ``__init__`` sets. A class without slots does not show them."""
     try:
         tree = ast.parse(textwrap.dedent(inspect.getsource(vars(kind)["__init__"])))
-    except (KeyError, OSError, TypeError):  # It is inherited, made by dataclasses, or compiled.
+    except KeyError, OSError, TypeError:  # It is inherited, made by dataclasses, or compiled.
         return []
     used = (node for node in ast.walk(tree) if isinstance(node, ast.Attribute))
     return [one.attr for one in used if isinstance(one.ctx, ast.Store) and ast.unparse(one.value) == "self"]

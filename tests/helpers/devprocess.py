@@ -198,5 +198,5 @@ def gone(pid: int) -> bool:
     """Whether the process has ended; a zombie counts as ended."""
     try:
         return "Z" in Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return True

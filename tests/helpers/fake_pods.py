@@ -115,7 +115,7 @@ class Pods:
         try:
             with urllib.request.urlopen(f"http://{self.host(ordinal)}:7700/readyz", timeout=2) as answer:
                 return bool(answer.status == 200)
-        except (urllib.error.URLError, OSError):
+        except urllib.error.URLError, OSError:
             return False
 
     def wait_until_ready(self, count: int, seconds: float = 2 * GUARD_S) -> None:

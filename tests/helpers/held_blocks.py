@@ -60,7 +60,7 @@ async def check_free(client: Client) -> None:
     assert await client.group("group").member("member") is None
 
 
-async def rows(block: Any) -> AsyncGenerator[Any, None]:
+async def rows(block: Any) -> AsyncGenerator[Any]:
     async with block as held:
         yield held
         await anyio.sleep_forever()

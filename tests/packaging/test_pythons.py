@@ -44,7 +44,6 @@ CLIENT_OPTIONS = (
 OPTIONS = (
     "--part=all,scenarios",
     *("-p", "no:quorate", "-p", "quorate.ops.testing.plugin"),  # Only some checkouts have its entry point.
-    *("-W", "ignore:It looks like `register_random`"),  # On 3.14, Hypothesis warns of its own generator.
     *("-W", "ignore:This process:DeprecationWarning"),  # Tests fork beside threads on purpose.
 )
 

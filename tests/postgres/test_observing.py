@@ -49,7 +49,7 @@ class Admin:
         except urllib.error.HTTPError as refusal:
             with refusal:
                 return refusal.read().decode()
-        except (urllib.error.URLError, ConnectionError, IncompleteRead):
+        except urllib.error.URLError, ConnectionError, IncompleteRead:
             return ""
 
     def metrics(self):

@@ -127,5 +127,5 @@ def ensure_open_file_limit(count: int) -> None:
     if soft != resource.RLIM_INFINITY and soft < count:
         try:
             resource.setrlimit(resource.RLIMIT_NOFILE, (count, max(hard, count)))
-        except (ValueError, OSError):
+        except ValueError, OSError:
             raise LoadFailed(f"{count} open files are needed, {hard} are allowed: raise ulimit -n") from None

@@ -238,7 +238,7 @@ class Runner:
                 ),
             )
             raise
-        except (ProcessLookupError, ServerEnded):
+        except ProcessLookupError, ServerEnded:
             log_tail = " ".join(cluster.last_words().split())[-_LOG_TAIL_CHARACTERS:]
             return _make_failure(step, shape, f"{ServerEnded()}; the last output: {log_tail}")
         except (RuntimeError, OSError) as error:

@@ -98,7 +98,7 @@ def read_thread_times(pid: int) -> dict[int, ThreadTimes]:
         for entry in (_PROC / str(pid) / "task").iterdir():
             try:
                 fields, name = _read_stat(entry), (entry / "comm").read_text().strip()
-            except (FileNotFoundError, ProcessLookupError):
+            except FileNotFoundError, ProcessLookupError:
                 continue  # The thread has ended.
             user, system = int(fields[_USER]) / _TICKS_PER_SECOND, int(fields[_SYSTEM]) / _TICKS_PER_SECOND
             times[int(entry.name)] = ThreadTimes(name, user, system)

@@ -204,7 +204,7 @@ async def _can_watch(dialer: Dialer, address: str, request: WatchRequest) -> boo
                 await nursery.start(_watch, dialer, address, request, lambda events: None)
                 accepts = True
                 nursery.cancel_scope.cancel()
-    except* (OSError, QuorateError):
+    except* OSError, QuorateError:
         accepts = False
     return accepts
 

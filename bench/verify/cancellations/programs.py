@@ -175,7 +175,7 @@ class ThreadsProgram(Program):
                 self.is_armed = True
                 self.results[number] = call()
                 self.is_armed = False
-            except (KeyboardInterrupt, TimeLimit):
+            except KeyboardInterrupt, TimeLimit:
                 self.supply.interrupted[kind] += 1
             finally:
                 sys.setprofile(None)

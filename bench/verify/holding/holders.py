@@ -21,7 +21,7 @@ STYLES: Final = ("trio", "asyncio", "threads")
 PAUSE_SECONDS: Final = 0.2
 """The longest pause between two calls of a client."""
 
-Script = Generator[Any, Any, None]
+Script = Generator[Any, Any]
 """A client's program, written as a generator so that it works with both async and blocking clients. It yields
 whatever each client method returns, and the driver sends the call's result back. Yielding a float requests a
 pause of that many seconds."""

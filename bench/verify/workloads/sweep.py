@@ -171,7 +171,7 @@ class SweepWorkload(ScriptedWorkload):
                 )
             try:
                 await attempt(runtime, runtime.random.choice(LIMITS_MS), call)
-            except (IndexError, ValueError):
+            except IndexError, ValueError:
                 if type_name != "list":  # Only a list may raise these, for a missing element.
                     raise
 

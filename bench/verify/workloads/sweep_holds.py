@@ -83,7 +83,7 @@ class _Turn:
         async def make_call() -> None:
             try:
                 results.append(await call())
-            except (BrokenBarrier, Deposed):
+            except BrokenBarrier, Deposed:
                 results.append(None)
 
         async def call_for_checker() -> Any:

@@ -63,7 +63,7 @@ from quorate.bench.verify.world.network import Weather
 from quorate.bench.verify.world.target import CLOCK_DRIFT_PPM_MAX, QUICK_SYNC_MS, Details, Pairs, Target
 from quorate.primitives.wire.ids import NodeId
 
-Course = Generator[int | None, bool, None]
+Course = Generator[int | None, bool]
 Nodes = Sequence[NodeId]
 
 

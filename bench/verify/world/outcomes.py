@@ -160,7 +160,7 @@ def _run_for_violation(world: World) -> str | None:
 
 def play_many(
     numbers: Iterable[int], setting_of: Callable[[int], Setting], *, jobs: int = 1, twice: bool = False
-) -> Generator[Outcome, None, None]:
+) -> Generator[Outcome]:
     """Runs many seeds, and yields each outcome as soon as it is ready."""
     if jobs == 1:
         for number in numbers:

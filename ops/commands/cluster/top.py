@@ -78,7 +78,7 @@ async def top(
 
 async def _generate_frames(
     client: Client, survey: Survey, health_check: HealthCheck, interval_s: float
-) -> AsyncGenerator[Row, None]:
+) -> AsyncGenerator[Row]:
     previous_answers: Statuses | None = None
     previous_time = trio.current_time()
     # Ignore a failure here, because the page must also work with a node that is not ready.
@@ -104,9 +104,7 @@ _PAGE_FORMATS: Final = Live(
 )
 
 
-async def _show_full_screen(
-    common: CommonOptions, frames: AsyncGenerator[Row, None], count: int | None
-) -> int:
+async def _show_full_screen(common: CommonOptions, frames: AsyncGenerator[Row], count: int | None) -> int:
     """Redraws a full-screen page with each frame; the terminal is restored at the end."""
     from rich.console import Console
     from rich.live import Live as Screen

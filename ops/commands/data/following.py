@@ -31,7 +31,7 @@ _KIND_WIDTH: Final = 8
 
 async def consume_rows(
     common: CommonOptions,
-    rows: AsyncGenerator[Row, None],
+    rows: AsyncGenerator[Row],
     take: Callable[[Row], Awaitable[None]],
     *,
     count: int | None,
@@ -59,7 +59,7 @@ async def consume_rows(
 
 
 async def follow(
-    common: CommonOptions, live: Live, rows: AsyncGenerator[Row, None], *, count: int | None = None
+    common: CommonOptions, live: Live, rows: AsyncGenerator[Row], *, count: int | None = None
 ) -> int:
     """Prints ``rows`` as they arrive, until :func:`consume_rows` stops. Returns the exit code."""
     with LiveWriter(common.write, live) as writer:
@@ -164,7 +164,7 @@ async def _print_events(watch: Watch, common: CommonOptions, count: int | None, 
             print_position(events.position)
 
 
-async def _event_rows(events: Watch, with_previous: bool) -> AsyncGenerator[Row, None]:
+async def _event_rows(events: Watch, with_previous: bool) -> AsyncGenerator[Row]:
     async for event in events:
         value: Any = event.value
         if is_dataclass(value) and not isinstance(value, type):

@@ -162,7 +162,7 @@ async def _delete_primitives(client: Client, common: CommonOptions, namespace: s
         code, text = explain(error)
         code = UNKNOWN if code == UNAVAILABLE else code  # UNAVAILABLE would imply that nothing was deleted.
         raise Failure(f"{text}; {unfinished()}" if deleted else text, code) from None
-    except (KeyboardInterrupt, trio.Cancelled):
+    except KeyboardInterrupt, trio.Cancelled:
         notice(unfinished())
         raise
     if common.timeout is None:

@@ -175,7 +175,7 @@ class Backend(BaseKeyValueStoreBackend):
         seconds = self.expires if value is None else self.prepare_expires(value)
         try:
             ttl = float(seconds or 0)
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             ttl = math.nan
         if not ttl >= 0:
             raise ImproperlyConfigured(f"{setting} is {value!r}: give seconds, a timedelta, or 0 for never")

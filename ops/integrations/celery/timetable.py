@@ -69,7 +69,7 @@ class Periodic:
         if self.timezone is not None:
             try:
                 crontab.tz = ZoneInfo(self.timezone)
-            except (OSError, TypeError, ValueError, ZoneInfoNotFoundError):
+            except OSError, TypeError, ValueError, ZoneInfoNotFoundError:
                 raise ValueError(f"timezone is {self.timezone!r}; give a name like 'Europe/Paris'") from None
             crontab.nowfun = partial(datetime.now, crontab.tz)
         return crontab

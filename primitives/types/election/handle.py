@@ -316,7 +316,7 @@ class Election(WatchedHandle, Generic[V]):
                 return Leadership(leadership.leader, leadership.term, tuple(candidates))
             after = rows[-1][0]
 
-    def observe(self) -> AsyncGenerator[Leadership[V], None]:
+    def observe(self) -> AsyncGenerator[Leadership[V]]:
         """Yields the current leadership and then every change of it, for ``async for``. ``leader`` is None
         while there is no leader. Wrap the generator in ``contextlib.aclosing`` if you leave the loop early.
         Raises the same errors as a watch."""
@@ -324,7 +324,7 @@ class Election(WatchedHandle, Generic[V]):
         last_yielded: Leadership[V] | None = None
         known_revision = 0
 
-        async def iter_changes() -> AsyncGenerator[Leadership[V], None]:
+        async def iter_changes() -> AsyncGenerator[Leadership[V]]:
             nonlocal position, last_yielded, known_revision
             async with self.watch(position=position) as events:
                 if position is None:

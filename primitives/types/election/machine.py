@@ -103,7 +103,8 @@ def _load_state(view: View) -> _State:
     row = view.view(_STATE_TABLE).get(b"")
     if row is None:
         return _State()
-    return _State(*(*_STATE.unpack_from(row), row[_STATE.size :]))
+    fields: list[Any] = [*_STATE.unpack_from(row), row[_STATE.size :]]
+    return _State(*fields)
 
 
 def _save(ctx: Context, state: _State) -> None:

@@ -6,10 +6,10 @@ from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final, Generic
+from typing import Any, Final, Generic, TypeVar
 
 import anyio
-from typing_extensions import TypeForm, TypeVar
+from typing_extensions import TypeForm
 
 from quorate.primitives.errors import (
     Code,

@@ -66,7 +66,9 @@ _ELEMENT: Final = Key("element")
 
 
 def _add(ctx: Context, args: list[Any]) -> Result:
-    element, ttl_ms = args if len(args) == 2 else (*args, 0) if len(args) == 1 else (None, None)
+    if not 1 <= len(args) <= 2:
+        return BAD_ARGS
+    element, ttl_ms = args[0], args[1] if len(args) == 2 else 0
     if not is_int_within(ttl_ms, 0, TTL_MS_MAX):
         return BAD_ARGS
     if not is_key(element):

@@ -204,7 +204,7 @@ class DirectCalls:
         now_ms = self._driver.begin()
         try:
             asked = self._core.command(now_ms, self._ref, Op.TRANSACT, [], body)
-        except (Overloaded, TooLarge):  # Fall back to a task, which can wait for room or refuse the request.
+        except Overloaded, TooLarge:  # Fall back to a task, which can wait for room or refuse the request.
             return False
         self._track(_DirectCall(self, link, call, message, now_ms), asked)
         return True
@@ -222,7 +222,7 @@ class DirectCalls:
         level = SEQUENTIAL if is_local else None
         try:
             asked = self._core.query(now_ms, self._ref, QueryOp.RANGE, [], body, None, None, level)
-        except (Overloaded, TooLarge):
+        except Overloaded, TooLarge:
             return False
         self._track(_DirectCall(self, link, call, message, now_ms), asked)
         return True

@@ -283,7 +283,7 @@ class Gateway:
         while not self._view.resolve(space.ref):  # If the key space is known locally, no leader is needed.
             try:
                 await space.create()
-            except (Unavailable, OutcomeUnknown, SessionLost):
+            except Unavailable, OutcomeUnknown, SessionLost:
                 self._creation_refusal = ""  # An outage is not a refusal, so streams keep waiting.
             except QuorateError as error:
                 if str(error) != self._creation_refusal:

@@ -101,5 +101,5 @@ def _verify(stored: str, secret: str) -> bool:
 
     try:
         return PasswordHasher().verify(stored, secret)
-    except (Argon2Error, InvalidHashError):
+    except Argon2Error, InvalidHashError:
         return False

@@ -40,7 +40,7 @@ async def move_leadership(
         try:
             if not await client.admin("group-transfer", group, node):
                 return True
-        except (Unavailable, Overloaded):
+        except Unavailable, Overloaded:
             continue  # The election is still in progress, or the node has fallen behind.
     await _wait_until_leader(client, group, node)
     return True

@@ -29,7 +29,7 @@ class SessionRow(TypedDict):
 
 async def iter_registrations(
     client: Client, ask: Callable[..., Awaitable[Any]], group: int | None = None
-) -> AsyncGenerator[Registration, None]:
+) -> AsyncGenerator[Registration]:
     """Yields the sessions' registrations in ``group``, or in all groups if it is None, reading page by page.
     ``ask`` sends admin requests, like the client's ``admin`` method."""
     shard_map = await client.shard_map()

@@ -51,7 +51,7 @@ def classify_build(settings: Mapping[str, object], schemes: Sequence[str]) -> st
 
 
 def describe_interpreter() -> str:
-    """Returns the Python version and whether the build is optimized, for example ``3.11.2, optimized``."""
+    """Returns the Python version and whether the build is optimized, for example ``3.14.8, optimized``."""
     build_status = detect_optimization()
     return platform.python_version() + ("" if build_status == UNKNOWN else f", {build_status}")
 
@@ -64,7 +64,7 @@ def is_preferred() -> bool:
 
     return (
         detect_optimization() == OPTIMIZED
-        and (3, 11) <= sys.version_info < (3, 15)  # The versions for which pyproject.toml requires rocksdict.
+        and sys.version_info[:2] == (3, 14)  # The version for which pyproject.toml requires rocksdict.
         and not sysconfig.get_config_var("Py_GIL_DISABLED")
         and find_spec("ensurepip") is not None
         and os.path.exists(os.path.join(sysconfig.get_path("include"), "Python.h"))

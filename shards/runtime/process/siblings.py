@@ -53,7 +53,7 @@ def _read_cluster_id(directory: Path) -> bytes:
     try:
         admission = read_small_file(directory / "admission")
         founding = read_small_file(directory / "founding")
-    except (SmallFileDamaged, ValueError, OSError):
+    except SmallFileDamaged, ValueError, OSError:
         return b""  # The node reports this when it opens the directory.
     if admission is not None:
         return bytes(unpack(bytes.fromhex(admission["admission"]))[0])

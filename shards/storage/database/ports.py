@@ -49,7 +49,7 @@ class Ports(NamedTuple):
                 machines=tuple(fields.get("machines", ())),
                 warnings=tuple(map(str, fields.get("warnings", ()))),
             )
-        except (ValueError, TypeError, AttributeError):
+        except ValueError, TypeError, AttributeError:
             return Ports({}, None, b"")
 
 

@@ -280,7 +280,7 @@ def _read_round_row(batch: bytes) -> RoundRow | None:
         key, offset = _read_length_prefixed(batch, offset)
         row, _ = _read_length_prefixed(batch, offset)
         return decode_round(row) if key == ROUND_KEY else None
-    except (IndexError, ValueError, StoreDamaged):
+    except IndexError, ValueError, StoreDamaged:
         return None
 
 

@@ -304,7 +304,7 @@ async def test_watches_that_end_at_once_follow_in_growing_pauses_until_one_lasts
             lists.append(trio.current_time())
             return {"metadata": {"resourceVersion": "1"}}
 
-        async def watch(self, path: str, query: Any) -> AsyncGenerator[Any, None]:
+        async def watch(self, path: str, query: Any) -> AsyncGenerator[Any]:
             begun.append(trio.current_time())
             assert len(begun) < 100
             await trio.sleep(lasting_s[0])

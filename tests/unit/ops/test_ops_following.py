@@ -25,7 +25,7 @@ from tests.helpers.waiting import GUARD_S
 LIVE = Live(lambda row: f"n is {row['n']}", ("n",))
 
 
-async def numbers(up_to: int) -> AsyncGenerator[Row, None]:
+async def numbers(up_to: int) -> AsyncGenerator[Row]:
     """Yields ``count`` rows, then waits forever."""
     for n in range(up_to):
         yield {"n": n}
@@ -64,7 +64,7 @@ async def test_too_few_rows_at_the_time_limit_is_code_4(autojump_clock: MockCloc
 
 @pytest.mark.parametrize(("number", "code"), [(signal.SIGINT, 130), (signal.SIGTERM, 143)])
 async def test_a_signal_stops_a_watch_cleanly(number: signal.Signals, code: int) -> None:
-    async def rows() -> AsyncGenerator[Row, None]:
+    async def rows() -> AsyncGenerator[Row]:
         os.kill(os.getpid(), number)
         yield {"n": 0}
         await trio.sleep_forever()

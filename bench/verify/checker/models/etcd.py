@@ -150,8 +150,8 @@ class Space:
                 results.append(old if step.flags & EtcdFlag.PREVIOUS else None)
             elif isinstance(step, EtcdDelete):
                 removed = _entries_in_range(draft, step.key, step.range_end)
-                for entry in removed:
-                    del draft[entry.key]
+                for gone in removed:
+                    del draft[gone.key]
                 previous = tuple(removed) if step.flags & EtcdFlag.PREVIOUS else ()
                 results.append(EtcdDeleted(len(removed), previous))
             elif isinstance(step, EtcdRange):

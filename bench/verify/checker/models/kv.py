@@ -245,7 +245,8 @@ def _parse_transaction(call: Call) -> Transaction:
         ):
             raise BadResult(call, "its result must have held, revision and results")
         checks = [_parse_check(call, words) for words in args[0]]
-        then, otherwise = ([_parse_step(call, words) for words in steps] for steps in (*args[1:], [])[:2])
+        then = [_parse_step(call, words) for words in args[1]]
+        otherwise = [_parse_step(call, words) for words in (args[2] if len(args) > 2 else [])]
         return Transaction(
             checks, then, otherwise, lambda held, results: _matches_outcome(recorded, held, results)
         )
@@ -270,7 +271,7 @@ def _parse_transaction(call: Call) -> Transaction:
 def _parse_check(call: Call, words: Any) -> tuple[bytes, str, str, Any]:
     try:
         key, field, relation, operand = words
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise BadResult(call, "a check is an array of key, what, relation and value") from None
     return _encode_call_key(call, key), field, relation, freeze(operand) if field == "value" else operand
 

@@ -120,7 +120,7 @@ async def observe(
     return await follow(common, live, _leader_rows(election), count=count)
 
 
-async def _leader_rows(election: Election) -> AsyncGenerator[Row, None]:
+async def _leader_rows(election: Election) -> AsyncGenerator[Row]:
     async with aclosing(election.observe()) as changes:
         async for leadership in changes:
             yield _leader_row(leadership)

@@ -193,7 +193,7 @@ async def watch(
         return await follow(common, Live(_format_event, _EVENT_COLUMNS), _event_rows(events), count=count)
 
 
-async def _event_rows(events: Watch) -> AsyncGenerator[Row, None]:
+async def _event_rows(events: Watch) -> AsyncGenerator[Row]:
     async for event in events:
         value = None if event.value is None else _decode_for_display(event.value.value)
         yield {

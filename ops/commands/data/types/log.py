@@ -146,7 +146,7 @@ async def consume(
                     await log.save(consumer, next_index)
 
 
-async def _consume_rows(log: Log, consumer: str) -> AsyncGenerator[Row, None]:
+async def _consume_rows(log: Log, consumer: str) -> AsyncGenerator[Row]:
     while True:
         try:
             async for entry in log.consume(consumer):

@@ -138,7 +138,7 @@ def headers_of(value: Any) -> dict[str, Any]:
     neither."""
     try:
         return dict(loads(value["head"])["headers"])
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         return {}
 
 
@@ -184,7 +184,7 @@ def _read_int_property(properties: dict[str, Any], name: str) -> int:
     value = properties.get(name, 0)
     try:
         return int(value)
-    except (OverflowError, TypeError, ValueError):
+    except OverflowError, TypeError, ValueError:
         raise ValueError(f"the message's {name} is {value!r}; set it to a whole number") from None
 
 

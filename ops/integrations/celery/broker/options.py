@@ -86,9 +86,8 @@ def read_options(transport_options: Mapping[str, Any]) -> Options:
         raise _invalid_option_error(
             "together", keys, "a dict of queues and their keys, such as {'shipping': 'shop'}"
         )
-    values = {name: transport_options[name] for name in broker_names if name in transport_options} | {
-        "together": (*keys.items(),)
-    }
+    values = {name: transport_options[name] for name in broker_names if name in transport_options}
+    values["together"] = (*keys.items(),)
     return Options(**values, _has_timeout="call_timeout" in transport_options)
 
 

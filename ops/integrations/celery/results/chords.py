@@ -308,5 +308,5 @@ def _count_if_succeeded(request: Any, *, is_skipped: bool) -> None:
     context = Context(id=request.id, group=request.group, chord=request.chord)
     try:
         request.task.backend.count_if_succeeded(context, is_skipped=is_skipped)
-    except (QuorateError, TimeoutError):  # These errors would end the worker's main loop.
+    except QuorateError, TimeoutError:  # These errors would end the worker's main loop.
         logger.exception("cannot count task %s, so chord %s may not finish", request.id, request.group)

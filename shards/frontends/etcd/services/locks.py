@@ -122,7 +122,7 @@ class Queues:
         """Removes the caller's key if the block fails or is cancelled."""
         try:
             yield
-        except (trio.Cancelled, Failure):
+        except trio.Cancelled, Failure:
             if not place.had_lock and place.put > self._abandoned_keys.get(place.key, 0):
                 self._abandoned_keys[place.key] = place.put
                 with trio.CancelScope(shield=True):

@@ -109,7 +109,7 @@ class Pages:
             return _json_response({"error": "This node serves as many dashboards as it may."}, 503)
         return _Stream(self._stream_updates(caller), 200, HEADERS, "text/event-stream")
 
-    async def _stream_updates(self, caller: Caller) -> AsyncGenerator[bytes, None]:
+    async def _stream_updates(self, caller: Caller) -> AsyncGenerator[bytes]:
         """Yields server-sent events: first the complete state, then each change. The stream ends when the
         caller loses the right to read."""
         with (
@@ -182,7 +182,7 @@ class _Stream(StreamingResponse):
 
     async def stream_response(self, send: Any) -> None:
         """Sends the response, and closes the body's generator afterwards, even on an error."""
-        async with aclosing(cast(AsyncGenerator[bytes, None], self.body_iterator)):
+        async with aclosing(cast(AsyncGenerator[bytes], self.body_iterator)):
             await super().stream_response(send)
 
 

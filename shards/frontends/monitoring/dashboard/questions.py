@@ -118,7 +118,7 @@ class Questions:
                 while start is not None:
                     try:
                         page = await client.admin("queues", group, start)
-                    except (Unavailable, Overloaded):
+                    except Unavailable, Overloaded:
                         return  # The dashboard shows how many groups were not read.
                     for kind in ("work_queues", "queues", "consumers"):
                         page[kind] = [

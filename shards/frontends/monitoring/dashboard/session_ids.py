@@ -33,7 +33,7 @@ class SessionIds:
         for row in rows:
             row["session"] = self.shorten(row["session"])
 
-    async def search(self, client: Client, prefix: str) -> AsyncGenerator[Registration, None]:
+    async def search(self, client: Client, prefix: str) -> AsyncGenerator[Registration]:
         """Yields the registrations whose ids start with ``prefix``, with shortened ids. Digits beyond the
         shown prefix are ignored: otherwise repeated searches could reveal a full id digit by digit."""
         async with aclosing(iter_registrations(client, client.admin)) as all_registrations:

@@ -75,16 +75,16 @@ def chosen(tmp_path: Path, *folders: Path, arguments: tuple[str, ...] = ()) -> s
 
 
 def test_make_prefers_an_optimized_python_that_another_one_hides(tmp_path):
-    first = python(tmp_path / "a", "python3.11", is_optimized=False)
-    hidden = python(tmp_path / "b", "python3.11", is_optimized=True)
+    first = python(tmp_path / "a", "python3.14", is_optimized=False)
+    hidden = python(tmp_path / "b", "python3.14", is_optimized=True)
     assert chosen(tmp_path, first.parent, hidden.parent) == str(hidden)
 
 
 def test_make_takes_a_python_without_optimizations_if_there_is_no_other(tmp_path):
-    only = python(tmp_path / "a", "python3.12", is_optimized=False)
-    assert chosen(tmp_path, only.parent) == "python3.12"
+    only = python(tmp_path / "a", "python3", is_optimized=False)
+    assert chosen(tmp_path, only.parent) == "python3"
 
 
 def test_make_takes_the_python_that_is_named(tmp_path):
-    optimized = python(tmp_path / "a", "python3.11", is_optimized=True)
+    optimized = python(tmp_path / "a", "python3.14", is_optimized=True)
     assert chosen(tmp_path, optimized.parent, arguments=("PYTHON=python3.13",)) == "python3.13"
