@@ -16,7 +16,7 @@ def require_rocksdb() -> None:
     if find_spec("rocksdict") is None:
         raise ModuleNotFoundError(
             "nodes and their tools need the package rocksdict, which is not installed for this Python "
-            f"{sys.version_info.major}.{sys.version_info.minor}; install Quorate with Python 3.11 to 3.14 to "
+            f"{sys.version_info.major}.{sys.version_info.minor}; install Quorate with Python 3.14 to "
             "run them. Clients work without it",
             name="rocksdict",
         ) from None

@@ -19,7 +19,7 @@ from weakref import ref
 import anyio
 
 from quorate.primitives.backoff import RetryDelays
-from quorate.primitives.handles.callers import GIVE_UP, current_callers
+from quorate.primitives.handles.callers import GIVE_UP, current_caller
 from quorate.primitives.handles.handle import ClientPort, InterruptProtected
 from quorate.primitives.handles.lasting import PATIENCE
 from quorate.primitives.runtime.cancelling import (
@@ -147,15 +147,12 @@ def block_scope(port: ClientPort | None = None, held: object = None) -> BlockSco
     origin = origin_of_block(reads_bytecode=passes_check(check_frames))
     if origin.stays_in_task:
         return statement_scope(port, held)
-    is_trio, tasks = running_trio() is not None, current_callers()
+    is_trio, task = running_trio() is not None, current_caller()
     (check_trio if is_trio else check_anyio)()
     if origin.generator is not None:
         check_generators()
-        tasks = tasks[-1:]
-    cancellers = [
-        (task, create_trio_canceller(task) if is_trio else _asyncio_canceller(task)) for task in tasks
-    ]
-    return _AnyTaskScope(cancellers, origin.generator, port, held)
+    canceller = create_trio_canceller(task) if is_trio else _asyncio_canceller(task)
+    return _AnyTaskScope(task, canceller, origin.generator, port, held)
 
 
 def statement_scope(port: ClientPort | None, held: object) -> BlockScope:
@@ -192,7 +189,7 @@ class _AsyncioScope:
 
     def cancel(self) -> None:
         if self._task is not None and self._lazy_scope is None:
-            self._lazy_scope = _AnyTaskScope([(self._task, self._canceller)], None, self._port, self._held)
+            self._lazy_scope = _AnyTaskScope(self._task, self._canceller, None, self._port, self._held)
             self._lazy_scope.__enter__()
             self._lazy_scope.cancel()
 
@@ -219,14 +216,14 @@ class _AnyTaskScope:
         "_is_open",
         "_is_retry_scheduled",
         "_kept",
-        "_outer",
         "_port",
         "_task",
     )
 
     def __init__(
         self,
-        cancellers: list[tuple[object, Canceller]],
+        task: object,
+        canceller: Canceller,
         generator: FrameType | None,
         port: ClientPort | None,
         held: object,
@@ -234,13 +231,10 @@ class _AnyTaskScope:
         self._port: Final = port
         self._held = held
         self._generator: Final = generator
-        self._task = ref(cancellers[0][0])
+        self._task = ref(task)
         """The task to cancel. The reference is weak, because a finished task's exception could otherwise keep
         the generator from being closed."""
-        self._canceller: Canceller = cancellers[0][1]
-        self._outer: Final = [(ref(task), canceller) for task, canceller in cancellers[1:]]
-        """The tasks that wait, through ``asyncio.wait_for``, for the task that entered the block. If that
-        task ends while the block is open, the next task in this list becomes the one to cancel."""
+        self._canceller: Final = canceller
         self._delivery_task: BackgroundTask | None = None
         self._is_open = False
         self._is_retry_scheduled = False
@@ -280,13 +274,7 @@ class _AnyTaskScope:
         again."""
         task = self._task()
         if self._generator is None:
-            while task is None or not self._cancel_task(task):
-                if not self._outer:
-                    return False
-                self._canceller.withdraw()
-                self._task, self._canceller = self._outer.pop(0)
-                task = self._task()
-            return True
+            return task is not None and self._cancel_task(task)
         task = None if is_at_yield(self._generator) else find_task_in(self._generator, task)
         if task is None:
             self._canceller.withdraw()

@@ -8,18 +8,17 @@ inspection is unavailable, an exit that matches several open blocks raises Runti
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable
 from contextvars import ContextVar, Token
 from types import FrameType
 from typing import Any, Final, Generic, TypeVar
 from weakref import ref
 
-from quorate.primitives.runtime.checks import check_frames, check_stacks, check_wait_for, passes_check
+from quorate.primitives.runtime.checks import check_frames, check_stacks, passes_check
 from quorate.primitives.runtime.frames import (
+    current_task,
     find_anchor,
     find_plain_anchor,
-    find_wait_for_caller,
     is_entering,
     iter_callers,
     looks_like_with_statement,
@@ -79,22 +78,10 @@ def give_up_if_nonblocking() -> None:
         give_up()
 
 
-def current_callers() -> list[object]:
-    """Returns the calling task or thread. If a task is calling on behalf of other tasks, the list continues
-    with those.
-
-    That happens on Python 3.11, where ``asyncio.wait_for`` runs its awaitable in a new task."""
+def current_caller() -> object:
+    """Returns the calling task or thread."""
     caller = CALLER.get()
-    if caller is not None:
-        return [caller]
-    trio = running_trio()
-    if trio is not None:
-        return [trio.lowlevel.current_task()]
-    tasks = [sys.modules["asyncio"].current_task()]
-    if sys.version_info < (3, 12) and passes_check(check_wait_for):
-        while (waiting := find_wait_for_caller(tasks[-1])) is not None and waiting not in tasks:
-            tasks.append(waiting)
-    return tasks
+    return current_task() if caller is None else caller
 
 
 def _can_inspect_frames() -> bool:

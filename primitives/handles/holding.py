@@ -28,7 +28,7 @@ import anyio
 
 from quorate.primitives.errors import Code, InvariantViolation, QuorateError, SessionLost
 from quorate.primitives.handles.blocks import BlockScope, block_scope, shielded_timeout, statement_scope
-from quorate.primitives.handles.callers import Entry, OpenBlocks, current_callers
+from quorate.primitives.handles.callers import Entry, OpenBlocks, current_caller
 from quorate.primitives.handles.handle import Cancellable, ClientPort, InterruptProtected, Lease, LeaseState
 from quorate.primitives.handles.lasting import Patience
 from quorate.primitives.handles.marks import WAIT, WRITE, single_request
@@ -494,7 +494,7 @@ class Acquirer(InterruptProtected, Generic[H]):
     async def __aenter__(self) -> H:
         """Acquires the lock for a block; see :meth:`acquire`."""
         frame = calling_frame()
-        entry: Entry[H] = Entry(frame, current_callers()[-1])
+        entry: Entry[H] = Entry(frame, current_caller())
         grant = await self.acquire()
         if entry.is_statement and is_coroutine(frame):
             # Avoids inspecting the stack for the block's origin.
@@ -509,7 +509,7 @@ class Acquirer(InterruptProtected, Generic[H]):
     ) -> bool | None:
         """Releases the lock. Raises SessionLost if it was lost, unless the block raised another error."""
         frame = calling_frame()
-        grant = self._blocks.leave_sole(frame) or self._blocks.leave(frame, current_callers()[-1])
+        grant = self._blocks.leave_sole(frame) or self._blocks.leave(frame, current_caller())
         return await grant.__aexit__(kind, error, trace)
 
     if not TYPE_CHECKING:  # Type checkers find these mistakes themselves.

@@ -7,7 +7,7 @@ a fallback that needs only documented APIs.
 - ``frames.py``: reads the stack and its bytecode, to tell which ``with`` statement is calling
 - ``cancelling.py``: cancels a task through private attributes of trio and anyio
 - ``interrupting.py``: detects code that a signal handler has interrupted
-- ``swallowing.py``: notices a cancellation that a task group or ``wait_for`` has dropped
+- ``swallowing.py``: notices a cancellation that a task group has dropped
 - ``exiting.py``: runs a function after all ``atexit`` handlers
 - ``tls_objects.py``: reaches the certificate chain of a TLS connection; it has no fallback
 - ``checks.py``: tests the refinements of the first four modules, and says what is lost if a test fails

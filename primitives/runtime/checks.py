@@ -108,16 +108,10 @@ def check_swallowing() -> None:
     asyncio task."""
     _check(
         lambda: _can_detect_cleanups() and _can_detect_task_groups() and _has_private_fields(),
-        "repeat a cancellation that a task group or `wait_for` drops, until one session timeout later",
-        "check `grant.lost` after them",
+        "repeat a cancellation that a task group drops, until one session timeout later",
+        "check `grant.lost` after it",
         "anyio",
     )
-
-
-def check_wait_for() -> None:
-    """Checks that the client can find the task that waits in ``asyncio.wait_for`` from private callbacks, as
-    Python 3.11 requires. Call it under asyncio."""
-    _check(_can_follow_wait_for, "tell for which task `asyncio.wait_for` calls", "use `asyncio.timeout`")
 
 
 def check_interrupts() -> None:
@@ -315,15 +309,3 @@ def _has_private_fields() -> bool:
         (anyio.create_task_group(), ["_exceptions", "_tasks"]),
     ]
     return all(hasattr(owner, name) for owner, names in fields for name in names)
-
-
-def _can_follow_wait_for() -> bool:
-    asyncio = sys.modules["asyncio"]
-    inner, outer = asyncio.Future(), asyncio.Future()
-    wait_coroutine = asyncio.tasks.wait_for(inner, 1)
-    try:
-        # Simulates the task ``outer`` waiting in wait_for.
-        wait_coroutine.send(None).add_done_callback(outer.set_result)
-        return frames.find_wait_for_caller(inner) is outer
-    finally:
-        wait_coroutine.close()

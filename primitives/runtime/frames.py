@@ -4,9 +4,9 @@ A frame's caller, names and flags are documented, but bytecode is private to CPy
 ``is_leaving`` and ``is_at_yield`` read it, and only if ``checks.py`` finds that the patterns below hold. To
 port them, compare with ``dis.dis`` of each statement:
 
-    enter ``with``         BEFORE_WITH; from 3.14 on LOAD_SPECIAL, CALL
+    enter ``with``         LOAD_SPECIAL, CALL
     enter ``async with``   GET_AWAITABLE 1, LOAD_CONST, SEND, YIELD_VALUE, RESUME
-    leave ``with``         three loads of None, PRECALL (3.11 only), CALL; after an error WITH_EXCEPT_START
+    leave ``with``         three loads of None, CALL; after an error WITH_EXCEPT_START
     leave ``async with``   GET_AWAITABLE 2, LOAD_CONST, SEND, YIELD_VALUE, RESUME
 
 From 3.15 on, PUSH_NULL follows GET_AWAITABLE.
@@ -39,14 +39,10 @@ _AFTER_AEXIT: Final = 2
 """The operands of GET_AWAITABLE after ``__aenter__`` and after ``__aexit__``. A plain ``await`` has the
 operand 0."""
 _EXIT_NONES: Final = 3
-_EXIT_OPERAND: Final = 2 if sys.version_info < (3, 14) else 3
-"""The operand of the CALL with which a ``with`` statement calls ``__exit__(None, None, None)``. Up to Python
-3.13, the first None takes the place of ``self``. So an explicit call with three arguments has a different
-operand."""
+"""The number of arguments with which a ``with`` statement calls ``__exit__(None, None, None)``."""
 _RESUME_PLACE_MASK: Final = 3
 _RESUME_AFTER_YIELD: Final = 1
-"""The low bits of RESUME's operand say where the frame was suspended. From Python 3.13 on, the higher bits
-hold a flag."""
+"""The low bits of RESUME's operand say where the frame was suspended. The higher bits hold a flag."""
 
 _MANAGER_METHODS: Final = frozenset(("__enter__", "__aenter__", "__exit__", "__aexit__"))
 _WRAPPER_METHODS: Final = _MANAGER_METHODS | {"enter_context", "enter_async_context"}
@@ -86,18 +82,6 @@ def has_returned(task: Any) -> bool:
     return not task.get_stack(limit=1)
 
 
-def find_wait_for_caller(task: Any) -> object:
-    """Returns the task that waits for ``task`` in ``asyncio.wait_for`` of Python 3.11, or None."""
-    asyncio = sys.modules["asyncio"]
-    for callback, _ in task._callbacks or ():
-        if getattr(callback, "func", None) is asyncio.tasks._release_waiter:
-            for wake, _ in callback.args[0]._callbacks or ():
-                waiting_task = getattr(wake, "__self__", None)
-                if asyncio.isfuture(waiting_task):
-                    return waiting_task
-    return None
-
-
 def looks_like_with_statement(frame: FrameType) -> bool:
     """Guesses, without reading bytecode, whether a frame enters a block by a ``with`` statement. The answer
     is False in three cases: the frame's function is a method of a context manager or an exit stack; its code
@@ -119,19 +103,19 @@ def is_entering(frame: FrameType) -> bool:
     name = opname[code[offset]]
     if name == "GET_AWAITABLE":
         return code[offset + 1] == _AFTER_AENTER
-    return name in ("BEFORE_WITH", "LOAD_SPECIAL")
+    return name == "LOAD_SPECIAL"
 
 
 def is_leaving(frame: FrameType) -> bool:
     """Whether the frame ends a ``with`` or ``async with`` statement right now."""
     code, offset = frame.f_code.co_code, frame.f_lasti
     constants, operand = 0, None
-    while offset > 0 and ((name := opname[code[offset]]) in _CALL_OPCODES or name == "PRECALL"):
-        if name in ("CALL", "PRECALL"):
+    while offset > 0 and (name := opname[code[offset]]) in _CALL_OPCODES:
+        if name == "CALL":
             constants, operand = 0, code[offset + 1]
         elif name.startswith("LOAD_"):
             constants += 1
-            if constants == _EXIT_NONES and operand == _EXIT_OPERAND:
+            if constants == operand == _EXIT_NONES:
                 return True
         offset -= _INSTRUCTION_BYTES
     name = opname[code[offset]]

@@ -1,8 +1,8 @@
 """Notices when asyncio or anyio drops the cancellation of a task, so that the program never sees it.
 
-A task group does that if one of its tasks has failed: it raises the error instead. ``asyncio.wait_for`` of
-Python 3.11 drops it if the awaited task is already done. Both are likely when a lease ends, because that also
-makes pending calls fail. A program that catches the cancellation itself has seen it, and is left alone.
+A task group does that if one of its tasks has failed: it raises the error instead. That is likely when a
+lease ends, because that also makes pending calls fail.
+A program that catches the cancellation itself has seen it, and is left alone.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ def when_swallowed(task: Any, is_wanted: Callable[[], bool], callback: Callable[
 
 def is_being_cancelled(task: Any) -> bool:
     """Returns whether a cancellation is currently propagating through a waiting task. ``Task.cancelling()``
-    is unreliable for this: before Python 3.13, a task group with a failed task leaves that count too high."""
+    also counts a cancellation that the program has caught."""
     waiter, asyncio = task._fut_waiter, sys.modules["asyncio"]
     return bool(
         task._must_cancel
@@ -58,25 +58,17 @@ class _SwallowWatcher:
         self._task: Final = task
         self._is_wanted: Final = is_wanted
         self._callback: Final = callback
-        self._wait_point: Final = _WaitPoint(task)
         self._groups: Final = [(group, _errors_of(group)) for group in list_enclosing_groups(task)]
         self._handled_errors: Final = list_handled_errors(task)
         self._is_swallowed = False
 
     def begin(self) -> None:
         """Checks where the cancellation went. Called after the step in which the task has received it."""
-        old_point, new_point = self._wait_point, _WaitPoint(self._task)
-        if (
-            old_point.name == "wait_for"
-            and sys.version_info < (3, 12)
-            and old_point.coroutine.cr_frame is None
-        ):
-            inner = old_point.variables["fut"]
-            self._is_swallowed = hasattr(inner, "cancelled") and inner.done() and not inner.cancelled()
-        if new_point.name == "_cancel_and_wait":
-            when_swallowed(new_point.variables["fut"], self._is_wanted, self._callback)
-        elif new_point.name in ("TaskGroup.__aexit__", "TaskGroup._aexit"):
-            for child in list(new_point.variables["self"]._tasks):
+        point = _WaitPoint(self._task)
+        if point.name == "_cancel_and_wait":
+            when_swallowed(point.variables["fut"], self._is_wanted, self._callback)
+        elif point.name in ("TaskGroup.__aexit__", "TaskGroup._aexit"):
+            for child in list(point.variables["self"]._tasks):
                 when_swallowed(child, self._is_wanted, self._callback)
         self._check()
 
@@ -101,7 +93,6 @@ class _WaitPoint:
         asyncio_coroutines = [
             one for one in innermost if package_of(getattr(one, "cr_frame", None)) == "asyncio"
         ]
-        self.coroutine: Final[Any] = asyncio_coroutines[0] if asyncio_coroutines else None
         self.name: Final[str] = asyncio_coroutines[0].cr_code.co_qualname if asyncio_coroutines else ""
         self.variables: Final[dict[str, Any]] = (
             dict(asyncio_coroutines[0].cr_frame.f_locals) if asyncio_coroutines else {}
@@ -123,8 +114,8 @@ def list_handled_errors(task: Any) -> list[BaseException]:
 
 def list_enclosing_groups(task: Any) -> list[Any]:
     """Returns the task groups whose ``async with`` blocks the waiting task is in. They are found among the
-    references of the task's coroutines. A ``with`` statement holds the bound ``__aexit__``. From Python 3.14
-    on, it holds the plain function, followed by the task group."""
+    references of the task's coroutines. A ``with`` statement holds the function ``__aexit__``, followed by
+    the task group. An exit stack holds the bound method."""
     candidates = []
     for coroutine in _list_coroutines(task):
         if getattr(coroutine, "cr_frame", None) and _is_group_exit(coroutine.cr_code):

@@ -934,9 +934,8 @@ class Lock(Handle, Acquirer[Grant]):
 
     In Python, a reentrant lock belongs to its calling task or thread. A call under ``asyncio.wait_for``
     belongs to the waiting caller. A call under ``create_task``, ``gather`` or ``shield`` belongs to the new
-    task instead. The exception is Python 3.11, where such a call belongs to a caller that waits for it with
-    ``wait_for``. Do not keep a reentrant lock while its thread returns to a
-    pool: the pool's next job would hold the lock, too.
+    task instead. Do not keep a reentrant lock while its thread returns to a pool: the pool's next job would
+    hold the lock, too.
 
     <!-- runnable -->
     ```python
@@ -3973,9 +3972,8 @@ class Task(Held, Generic[V]):
     worker learns of the removal when it finishes or extends the task.
 
     An error that looks like a shutdown uses no attempt, so its task can stop one worker after another.
-    Such errors are ``sys.exit(0)`` and your own subclasses of ``BaseException``. Before Python 3.13, so is
-    a helper's ``CancelledError``, once the block has caught the error of an ``asyncio.TaskGroup``. Catch
-    these errors inside the block.
+    Such errors are ``sys.exit(0)`` and your own subclasses of ``BaseException``. Catch these errors
+    inside the block.
 
     If a transaction across groups took the task, and another of its groups delayed the answer by over a
     tenth of the timeout, ``remaining()`` is too high. Call :meth:`extend` first; :meth:`complete` still

@@ -8,7 +8,7 @@ from contextlib import aclosing, suppress
 from typing import Final, NamedTuple
 
 from quorate.primitives.errors import Code, QuorateError, Unavailable
-from quorate.primitives.handles.callers import current_callers
+from quorate.primitives.handles.callers import current_caller
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.host.partitions.catalog import ListingEntry, decode_listing_page
 from quorate.primitives.registry import names_by_number
@@ -69,7 +69,7 @@ class Catalog:
     async def delete(self, ref: Reference) -> bool:
         driver = self._driver
         call = driver.core.catalog.delete(driver.begin(), ref)
-        places, caller = driver.holds.list_by_name((ref.namespace, ref.name)), current_callers()[-1]
+        places, caller = driver.holds.list_by_name((ref.namespace, ref.name)), current_caller()
         own_holders = [holder for place in places for holder in place.holders if holder.caller() is caller]
         for place in places:
             place.is_delete_requested = True

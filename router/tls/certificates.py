@@ -12,7 +12,6 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from quorate.primitives.public import publish
-from quorate.primitives.runtime.tls_objects import verified_chain
 from quorate.router.small_files import read_small
 from quorate.router.tls.pem import diagnose_certificate, diagnose_key, parse_certificates
 from quorate.router.tls.revoked import Revoked, is_listed, merge_revoked, read_revoked
@@ -204,7 +203,7 @@ class Credentials:
 
 def _intermediates_of(tls: Any) -> frozenset[Origin]:
     """Returns the intermediate CAs in the chain of the other end's certificate. Raises ValueError."""
-    chain = [Certificate(encoded) for encoded in verified_chain(tls)]
+    chain = [Certificate(encoded) for encoded in tls.get_verified_chain()]
     origins = {one.origin() for one in chain[1:-1]}
     if chain[-1].is_issued_by(chain[-1]):
         return frozenset(origins)

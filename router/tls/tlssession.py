@@ -9,7 +9,6 @@ from __future__ import annotations
 import ssl
 from typing import Final
 
-from quorate.primitives.runtime.tls_objects import verified_chain
 from quorate.router.tls import NO_TLS_TEXT, NotTls, TlsFailed
 from quorate.router.tls.certificates import NODE_REVOKED, REVOKED, Credentials, explain_tls_error
 from quorate.router.tls.x509 import Certificate
@@ -193,7 +192,7 @@ class TlsSession:
 
     def chain(self) -> list[bytes]:
         """Returns the other end's certificate, followed by the CAs in its chain, in DER format."""
-        return verified_chain(self._tls)
+        return self._tls.get_verified_chain()
 
     def is_ca_removed(self, authority: bytes) -> bool:
         """Whether the CA ``authority``, in DER format, was removed from this end's CA file since the

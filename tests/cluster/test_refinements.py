@@ -48,7 +48,6 @@ READERS = {
     "stacks": [frames.callbacks_of],
     "collector": [frames.iter_await_chain, swallowing.list_handled_errors, swallowing.list_enclosing_groups],
     "scopes": [cancelling._iter_cancel_statuses, cancelling.iter_anyio_scopes],
-    "wait_for": [frames.find_wait_for_caller],
 }
 """The functions that read each kind of internals."""
 READERS["all"] = [swallowing.after_step, *(reader for kind in READERS.values() for reader in kind)]

@@ -103,13 +103,14 @@ async def test_a_lost_block_waits_for_the_thread(url):
 
 
 @pytest.mark.parametrize("order", ["task task task", "scope task", "task scope"])
-def test_repeated_cancellations_wait_for_the_thread_and_end_the_task(order):
+@pytest.mark.parametrize("wrap", [lambda call: call, lambda call: asyncio.wait_for(call, GUARD_S)])
+def test_repeated_cancellations_wait_for_the_thread_and_end_the_task(order, wrap):
     async def main():
         work, scope = Work(), anyio.CancelScope()
 
         async def run():
             with scope:
-                await work.run()
+                await wrap(work.run())
 
         task = asyncio.create_task(run())
         await work.interrupt(*({"task": task, "scope": scope}[name].cancel for name in order.split()))

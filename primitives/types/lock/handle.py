@@ -13,7 +13,7 @@ from typing import Final
 import anyio
 
 from quorate.primitives.errors import Code, SessionLost
-from quorate.primitives.handles.callers import OpenBlocks, current_callers
+from quorate.primitives.handles.callers import OpenBlocks, current_caller
 from quorate.primitives.handles.gathering import refuse_in_transaction
 from quorate.primitives.handles.handle import (
     LINEARIZABLE,
@@ -149,9 +149,8 @@ class Lock(Handle, Acquirer[Grant]):
 
     In Python, a reentrant lock belongs to its calling task or thread. A call under ``asyncio.wait_for``
     belongs to the waiting caller. A call under ``create_task``, ``gather`` or ``shield`` belongs to the new
-    task instead. The exception is Python 3.11, where such a call belongs to a caller that waits for it with
-    ``wait_for``. Do not keep a reentrant lock while its thread returns to a
-    pool: the pool's next job would hold the lock, too.
+    task instead. Do not keep a reentrant lock while its thread returns to a pool: the pool's next job would
+    hold the lock, too.
 
     <!-- runnable -->
     ```python
@@ -195,15 +194,14 @@ class Lock(Handle, Acquirer[Grant]):
             granted = await self._request_lock(wait=wait)
             return None if granted is None else Grant(self._port, self._ref, *granted)
         refuse_in_transaction(self._port, _REENTRANT_REASON)
-        hold_keys = [(self.namespace, self._ref.name, weakref.ref(caller)) for caller in current_callers()]
+        hold_key = (self.namespace, self._ref.name, weakref.ref(current_caller()))
         client_holds = _REENTRANT_HOLDS.setdefault(self._port, {})
-        own_holds = (client_holds[key] for key in hold_keys if key in client_holds)
-        reentrant_hold = next((one for one in own_holds if one.lease.state != LeaseState.LOST), None)
-        if reentrant_hold is None:
+        reentrant_hold = client_holds.get(hold_key)
+        if reentrant_hold is None or reentrant_hold.lease.state == LeaseState.LOST:
             granted = await self._request_lock(wait=wait)
             if granted is None:
                 return None
-            reentrant_hold = _ReentrantHold(client_holds, hold_keys[-1], *granted)
+            reentrant_hold = _ReentrantHold(client_holds, hold_key, *granted)
         return Grant(self._port, self._ref, reentrant_hold.token, reentrant_hold.lease, reentrant_hold)
 
     async def _request_lock(self, *, wait: bool) -> tuple[int, Lease] | None:

@@ -20,7 +20,7 @@ from quorate.primitives.errors import (
     SessionLost,
     WatchOverflow,
 )
-from quorate.primitives.handles.callers import current_callers
+from quorate.primitives.handles.callers import current_caller
 from quorate.primitives.handles.handle import LINEARIZABLE, ReadLevel, check_int64, has_event_loop
 from quorate.primitives.handles.items import TurnLock
 from quorate.primitives.handles.lasting import retry_transient
@@ -261,7 +261,7 @@ class _TailIterator(AsyncIterator[LogEntry]):
         """Waits for the next entry. Raises EntriesMissed if it was removed."""
         if self.in_work is None:
             return await retry_transient(self._take_entry)
-        caller = current_callers()[-1] if has_event_loop() else None
+        caller = current_caller() if has_event_loop() else None
         self.in_work.pop(caller, None)
         entry = self.in_work[caller] = await retry_transient(self._take_entry)
         return entry
