@@ -30,6 +30,7 @@ from quorate.ops.generators.model import (
 from quorate.ops.generators.page_text import ROLE, bullets, markdown, slug
 from quorate.primitives.registry import TYPES
 from quorate.primitives.types.work_queue.handle_failures import DEFAULT_BLOCK_PAUSE, DEFAULT_FAIL_PAUSE
+from quorate.router.languages.schema import REMOVED_FIELDS
 
 WIDTH: Final = 100
 """Signatures longer than this are wrapped over several lines."""
@@ -333,7 +334,7 @@ class Page:
         inherited: dict[str, list[str]] = {}
         values, methods = [], []
         for member in members(kind):
-            if member.name in shared:
+            if member.name in shared or (kind.__name__, member.name) in REMOVED_FIELDS:
                 continue
             if member.origin in self._described_in:
                 inherited.setdefault(self._described_in[member.origin], []).append(f"`{member.name}`")

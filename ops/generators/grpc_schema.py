@@ -20,6 +20,7 @@ from quorate.router.client.catalog import Listing
 from quorate.router.client.client import Client
 from quorate.router.client.namespaces import Namespace
 from quorate.router.languages.schema import (
+    REMOVED_FIELDS,
     Field,
     Kind,
     Label,
@@ -343,7 +344,7 @@ class SchemaReader:
             Field("held", "int", doc=f"Names it in pings, and in calls of {name}Service."),
             Field("until", "int", doc=rules.UNTIL_DOC),
             Field("ticket", "bytes", doc="Lets another node take it over; empty without a `secret`."),
-            *self._attributes(kind),
+            *(field for field in self._attributes(kind) if (name, field.name) not in REMOVED_FIELDS),
         ]
         self._add(Message(name, "held", fields, to_api_comment(class_of(kind).doc)))
         self._add_service(kind, "HeldTarget")

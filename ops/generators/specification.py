@@ -16,6 +16,7 @@ from quorate.ops.generators.grpc_rules import INFORMATIONAL_FIELDS, SESSION_MOVE
 from quorate.ops.generators.model import Unsupported
 from quorate.router.languages.schema import (
     PACKAGE,
+    REMOVED_FIELDS,
     RETIRED_METHODS,
     SCALARS,
     SCHEMA_FILE,
@@ -119,7 +120,9 @@ def _client_contracts(schema: Schema) -> Iterator[str]:
     for service in schema.services:
         yield from (f"{service.path(method)} ({method.kind})" for method in service.methods)
     for message in schema.messages.values():
-        yield from (f"{message.name}.{field.name} ({field.label} {field.type})" for field in message.fields)
+        for field in message.fields:
+            if (message.name, field.name) not in REMOVED_FIELDS:
+                yield f"{message.name}.{field.name} ({field.label} {field.type})"
 
 
 def files(schema: Schema) -> dict[Path, str]:
@@ -214,4 +217,7 @@ def _format_message(message: Message) -> str:
     )
     if is_union:
         body = f"  oneof kind {{\n{textwrap.indent(body, '  ')}  }}\n"
+    body += "".join(
+        f"  reserved {number};\n" for (name, _), number in REMOVED_FIELDS.items() if name == message.name
+    )
     return format_comment(message.doc, "// ") + f"message {message.name} {{\n{body}}}\n"

@@ -39,9 +39,10 @@ class Child:
         """Whether a signal has killed the command."""
 
     @classmethod
-    def start(cls, command: Sequence[str], environment: Mapping[str, str], front: Front) -> Child:
-        """Starts ``command`` with ``environment`` added to this process's own. Raises Failure with the
-        shell's exit codes: 127 if there is no such program, 126 if it cannot be executed."""
+    def start(cls, command: Sequence[str], environment: Mapping[str, str | None], front: Front) -> Child:
+        """Starts ``command`` with ``environment`` added to this process's own; None removes a variable.
+        Raises Failure with the shell's exit codes: 127 if there is no such program, 126 if it cannot be
+        executed."""
 
         def prepare() -> None:
             front.announce(os.getpid() if front.has_terminal else -os.getpid())
@@ -52,7 +53,7 @@ class Child:
             # The command inherits open descriptors, such as those of `<(…)` in a shell.
             process = subprocess.Popen(
                 command,
-                env={**os.environ, **environment},
+                env={name: text for name, text in {**os.environ, **environment}.items() if text is not None},
                 close_fds=False,
                 preexec_fn=prepare,  # noqa: PLW1509  # system calls, which need no lock of another thread
                 process_group=front.group if front.has_terminal else 0,

@@ -3860,8 +3860,7 @@ class HeldLocks(Held):
     one lock is lost, ``release()`` releases the others and returns False.
 
     Each lock has its own fencing token: send ``held.tokens[name]`` to the resource that the lock ``name``
-    protects. ``token`` is only the highest of them. Do not send ``token`` to a resource: the next holder of
-    that resource's lock may get a lower token, and the resource would reject it.
+    protects. There is no single ``token``, because the tokens of different locks are unrelated.
     """
 
     @property

@@ -11,6 +11,8 @@ PACKAGE: Final = "quorate.v1"
 SCHEMA_FILE: Final = Path(__file__).with_name("schema.generated.json")
 API_VERSION_MIN: Final = 4
 """The API version of release 1.3. The Go and Java clients refuse a service with a lower one."""
+REMOVED_FIELDS: Final = {("HeldLocks", "token"): 3}
+"""The numbers of fields that earlier releases had, by message and name. The service never sets them."""
 RETIRED_METHODS: Final = {"Semaphore.resize": "configure"}
 """Maps each method that only the gRPC API still has to the Python method that serves it. Generated gRPC
 clients may call these methods, so they stay in ``quorate.v1``."""

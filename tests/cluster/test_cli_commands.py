@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from quorate import blocking
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.version import VERSION
 from quorate.testing import Node, cluster
@@ -208,6 +209,18 @@ def test_a_terminal_tells_who_holds_a_lock_and_who_waits_for_it(run: Run, node: 
                 one.terminate()
                 one.communicate(timeout=GUARD_S)
     assert run("primitive", "holders", "no-such-lock")[0] == 3
+
+
+def test_several_locks_have_no_common_token_in_a_command_or_a_thread(run: Run, node: Node) -> None:
+    inner = (*COMMAND, "--url", node.url, "lock", "run", "left", "--also", "right", "--")
+    code, out, _ = run(
+        "lock", "run", "outer", "--", *inner, "sh", "-c", "echo ${QUORATE_FENCING_TOKEN-unset}"
+    )
+    assert (code, out) == (0, "unset\n"), "the outer lock's token is not inherited either"
+    with blocking.connect(node.url) as client, client.locks("left", "right") as held:
+        assert held.tokens.keys() == {"left", "right"}
+        with pytest.raises(AttributeError, match="no common token"):
+            _ = held.token
 
 
 def test_the_child_of_several_locks_has_the_token_of_each_in_the_order_given(run: Run, node: Node) -> None:

@@ -70,6 +70,11 @@ def test_the_api_has_all_methods_and_numbers_of_release_1_3_and_each_later_optio
             assert field.number == marked.number, (name, field.name)
 
 
+def test_several_locks_have_no_common_token_and_its_number_is_not_used_again():
+    fields = load().messages["HeldLocks"].fields
+    assert {field.name: field.number for field in fields} == {"held": 1, "until": 2, "tokens": 4, "ticket": 5}
+
+
 def test_a_new_option_raises_the_api_version_and_earlier_ones_keep_theirs():
     schema = load()
     fields = schema.messages["MapServicePutRequest"].fields
@@ -96,6 +101,8 @@ def test_buf_finds_no_flaw_and_no_break_and_reads_what_the_service_serves(node_m
     (file,) = descriptor_pb2.FileDescriptorSet.FromString(built).file
     for field in (field for message in file.message_type for field in message.field):
         field.ClearField("json_name")
+    for message in file.message_type:
+        message.ClearField("reserved_range")
     file.ClearField("options")
     is_same = file == build_file_descriptor()
     assert is_same

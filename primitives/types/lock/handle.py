@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from functools import partial
 from types import TracebackType
-from typing import Final
+from typing import TYPE_CHECKING, Any, Final
 
 import anyio
 
@@ -294,8 +294,7 @@ class HeldLocks(Held):
     one lock is lost, ``release()`` releases the others and returns False.
 
     Each lock has its own fencing token: send ``held.tokens[name]`` to the resource that the lock ``name``
-    protects. ``token`` is only the highest of them. Do not send ``token`` to a resource: the next holder of
-    that resource's lock may get a lower token, and the resource would reject it.
+    protects. There is no single ``token``, because the tokens of different locks are unrelated.
     """
 
     WHAT = "one of the locks"
@@ -304,7 +303,8 @@ class HeldLocks(Held):
 
     def __init__(self, port: ClientPort, grants: Sequence[Grant]) -> None:
         leases = _CombinedLease([grant._lease for grant in grants])
-        super().__init__(port, grants[0]._ref, max(grant.token for grant in grants), leases)
+        super().__init__(port, grants[0]._ref, 0, leases)
+        del self.token
         for grant in grants:
             grant._release_lease()  # This object holds the leases from now on.
         self._grants: Final = grants
@@ -314,6 +314,19 @@ class HeldLocks(Held):
     @property
     def _display_name(self) -> str:
         return ", ".join(self.tokens)
+
+    def __repr__(self) -> str:
+        return f"<grants {self.tokens}, {self.state}>"
+
+    if not TYPE_CHECKING:  # Type checkers would otherwise accept any attribute.
+
+        def __getattr__(self, name: str) -> Any:
+            if name == "token":
+                raise AttributeError(
+                    f"the locks {self._display_name} have no common token: "
+                    "send each resource the token of its own lock, from `tokens[name]`"
+                )
+            return object.__getattribute__(self, name)
 
     @single_request(WRITE)
     async def release(self) -> bool:

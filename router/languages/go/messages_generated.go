@@ -116,14 +116,9 @@ func getStrIntPair(m field, it *Pair[string, int64]) {
 // or loses the lease of any of them.
 //
 // Each lock has its own fencing token: send held.tokens[name] to the resource that the lock Name protects.
-// Token is only the highest of them. Do not send Token to a resource: the next holder of that resource's lock
-// may get a lower token, and the resource would reject it.
+// There is no single Token, because the tokens of different locks are unrelated.
 type HeldLocks struct {
 	Lease
-
-	// The fencing token, higher than all earlier ones. Send it with each request to the guarded resource, which
-	// must reject lower tokens: a client may be paused and act after its lease was lost.
-	Token int64
 
 	// The fencing token of each lock, by its name.
 	Tokens map[string]int64
@@ -139,8 +134,6 @@ func getHeldLocks(m field, to **HeldLocks) {
 			getInt(f, &it.until)
 		case 5:
 			getBytes(f, &it.ticket)
-		case 3:
-			getInt(f, &it.Token)
 		case 4:
 			getDict(getStrIntPair)(f, &it.Tokens)
 		}

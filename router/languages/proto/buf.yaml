@@ -2,4 +2,5 @@ version: v2
 lint:
   use: [STANDARD, COMMENT_SERVICE, COMMENT_RPC]
 breaking:
-  use: [PACKAGE]
+  use: [PACKAGE, FIELD_NO_DELETE_UNLESS_NUMBER_RESERVED]
+  except: [FIELD_NO_DELETE]

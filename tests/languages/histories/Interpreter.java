@@ -200,7 +200,7 @@ public final class Interpreter {
         fields.put("object", id);
         if (it instanceof Task<?> task) fields.put("id", task.id());
         if (it instanceof Held held) {
-            fields.put("token", held.token());
+            fields.put("token", it.getClass().getMethod("token").invoke(it));
             LOSSES.put(id, new CompletableFuture<>());
             held.onLost(() -> LOSSES.get(id).complete(null));
         }

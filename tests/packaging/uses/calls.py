@@ -62,7 +62,7 @@ async def cluster(client: quorate.Client, shop: quorate.Together, session: quora
     print(await client.delete_namespace("trial"), (await client.status())["groups"])
     print(await client.admin("status"), await client.shard_map(), shop.open("map", "m"))
     async with client.locks("a", "b") as held:
-        print(held.token)
+        print(held.tokens["a"])
     async for state in session.states():
         assert_type(state, str)
     session.lose()

@@ -44,7 +44,9 @@ def pair() -> Pair:
 async def test_a_block_holds_all_locks_and_releases_all(pair: Pair) -> None:
     async with pair.locks("b", "a", "b") as held:
         assert list(held.tokens) == ["a", "b"]
-        assert held.token == max(held.tokens.values())
+        with pytest.raises(AttributeError, match=r"a, b have no common token.*tokens\[name\]"):
+            _ = held.token
+        assert repr(held) == f"<grants {held.tokens}, connected>"
         for name, token in held.tokens.items():
             holder = await pair.lock(name).holder()
             assert holder is not None

@@ -47,8 +47,7 @@ keeps the lock until COMMAND exits.
 
 With `--also`, the locks are acquired in the order of their names, so two commands cannot deadlock.
 `QUORATE_NAME` then has all names, and `QUORATE_FENCING_TOKENS` their tokens, both in the order given and
-separated by spaces. Send each resource the token of its own lock. `QUORATE_FENCING_TOKEN` has only the
-highest of these tokens, and the next holder of one of the locks may get a lower token.
+separated by spaces. Send each resource the token of its own lock. `QUORATE_FENCING_TOKEN` is not set.
 
 `quorate` runs as two processes. The one that you start forwards signals, and its child holds the lock and
 runs COMMAND. If either process is killed, the other stops COMMAND.
@@ -115,8 +114,8 @@ def run(
     ----------
     also
         Another lock to hold at the same time; may be given several times. COMMAND runs when all are
-        acquired, and has their tokens in QUORATE_FENCING_TOKENS, in the order given. If any lock is lost, all
-        are released.
+        acquired, and has their tokens in QUORATE_FENCING_TOKENS, in the order given, instead of
+        QUORATE_FENCING_TOKEN. If any lock is lost, all are released.
     delay
         If this session is lost while COMMAND runs, the lock stays unavailable for this long.
     no_wait

@@ -10,9 +10,8 @@ import java.util.concurrent.CompletableFuture;
  * loses the lease of any of them.
  *
  * <p>Each lock has its own fencing token: send <code>held.tokens[name]</code> to the resource that
- * the lock <code>name</code> protects. <code>token</code> is only the highest of them. Do not send
- * <code>token</code> to a resource: the next holder of that resource's lock may get a lower token,
- * and the resource would reject it.
+ * the lock <code>name</code> protects. There is no single <code>token</code>, because the tokens of
+ * different locks are unrelated.
  */
 public final class HeldLocks extends Held {
     private final Fields fields;
@@ -20,14 +19,6 @@ public final class HeldLocks extends Held {
     HeldLocks(Fields in) {
         super(in.session, in.one(1, Codec.INT), in.one(2, Codec.INT), in.one(5, Codec.BYTES));
         fields = in;
-    }
-
-    /**
-     * The fencing token, higher than all earlier ones. Send it with each request to the guarded resource,
-     * which must reject lower tokens: a client may be paused and act after its lease was lost.
-     */
-    public long token() {
-        return fields.decode(in -> in.one(3, Codec.INT));
     }
 
     /**

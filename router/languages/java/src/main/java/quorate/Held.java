@@ -47,9 +47,6 @@ public abstract class Held implements AutoCloseable {
         }
     }
 
-    /** The fencing token, which is higher than all earlier ones. */
-    public abstract long token();
-
     /** Releases the grant. Returns false if it was already lost or released. */
     public abstract boolean release(Option... options);
 
