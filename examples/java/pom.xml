@@ -5,8 +5,7 @@
   <artifactId>leader-election</artifactId>
   <version>1</version>
   <properties>
-    <maven.compiler.source>17</maven.compiler.source>
-    <maven.compiler.target>17</maven.compiler.target>
+    <maven.compiler.release>25</maven.compiler.release>
     <exec.mainClass>LeaderElection</exec.mainClass>
   </properties>
   <dependencies>
