@@ -3817,7 +3817,8 @@ class Session(Remote):
         """The session's current state:
 
         - ``connected``
-        - ``suspended``: no node is connected, or the cluster does not confirm a lease.
+        - ``suspended``: no node is connected, the cluster does not confirm a lease, or no node serves one of
+          the client's watches or cached copies.
         - ``lost``: a lease was lost and is not replaced yet.
 
         Each grant, such as a held lock, has its own ``state``, which depends only on that grant's lease.

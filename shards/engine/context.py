@@ -33,6 +33,8 @@ class NodeContext:
         """The boot id of each connected peer."""
         self.working_peers: Final = self.forwarding.working_peers
         """Like ``connected_peers``, but without the peers that are sidelined because their disks hang."""
+        self.present: Final[set[NodeId]] = {node}
+        """This node, and the peers that are up. ``presence.py`` keeps the set up to date."""
         self.disk: Final = Disk()
         self.applying_work: Final = WorkBudget()
         """This round's work budget for applying entries that fire timers or move slots. All groups share

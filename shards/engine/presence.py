@@ -41,7 +41,7 @@ class Presence:
         self._send: Final = context.outbox.peer
         self._disk: Final = context.disk
         self._config = context.settings.raft
-        self.present: Final[set[NodeId]] = {context.node}
+        self.present: Final = context.present
         """This node, and the peers that are connected and neither silent nor sidelined."""
         self._silent_ticks: Final[dict[NodeId, int]] = {}
         """The ticks since the last message from each connected peer. Only peers that have sent

@@ -4,7 +4,6 @@ Time is simulated. A packet and a sync take 1 ms each, ticks are 50 ms apart, an
 """
 
 from contextlib import aclosing
-from functools import partial
 from itertools import count, cycle
 
 import pytest
@@ -14,60 +13,18 @@ from cbor2 import dumps, loads
 import quorate
 from quorate.bench.verify.streams.sockets import Shape
 from quorate.bench.verify.world.network import Weather
-from quorate.router.client.client import attach
-from quorate.router.links.link import SocketLink
 from quorate.router.session.watching.held_answers import MOVE_TO_LEADER_MS
 from quorate.shards.engine.watches.group_watches import CONNECTIONS_PER_MS
-from quorate.shards.frontends.etcd.wire.messages import decode
 from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.replica.system.orderings import NOPAXOS, RAFT
-from tests.helpers import etcd_client
-from tests.helpers.grpcclient import GrpcClient
+from tests.helpers.api_reader import PORTS, Reader, simulated_clock  # noqa: F401
 from tests.helpers.quiet_streams import Story
-from tests.languages import api
 
-GRPC, ETCD = 7402, 7403
 PROMPT_MS = MOVE_TO_LEADER_MS - 4
 """A client whose stream lags for longer hides that, by moving the stream to the leader."""
 PAUSES_S = (0.013, 0.137, 0.021, 2.371, 0.059)
 """Before each change. They meet ticks in different phases, and the longest lets the group quiesce."""
 ORDERINGS = pytest.mark.parametrize("ordering", [RAFT, NOPAXOS])
-
-
-class Reader:
-    """A program with a Python client, which can also call one node's gRPC and etcd APIs."""
-
-    def __init__(self, story, client, node):
-        self.client, self.node, self.host = client, node, story.processes[client].host
-        self.start, self.election = story.tasks.start_soon, client.election("election")
-
-    async def call(self, port, path, request, parse, is_end=True):
-        link = SocketLink(await self.host.dial(f"n{self.node}", port), self.host, start=self.start)
-        grpc = GrpcClient()
-        number = grpc.begin(path)
-        grpc.send(number, request, is_end=is_end)
-        reply = grpc.replies[number]
-        while reply.status is None:
-            if data := grpc.take():
-                link.send(data)
-            grpc.receive(await link.receive())
-            while reply.messages:
-                yield parse(reply.messages.pop(0))
-        assert not reply.status, reply.text
-
-    def grpc(self, method, **fields):
-        request = api.message(method, "Request")(**fields).SerializeToString()
-        return self.call(GRPC, api.path_of(method), request, api.message(method, "Response").FromString)
-
-    def etcd(self, method, **fields):
-        path, request = etcd_client.path_of(method), etcd_client.request_of(method, fields)
-        return self.call(ETCD, path, request, partial(decode, f"{method}Response"), method != "Watch")
-
-
-@pytest.fixture(autouse=True)
-def simulated_clock(monkeypatch):
-    """The clients inside a node's APIs would otherwise time their retries by the host's clock."""
-    monkeypatch.setitem(attach.__kwdefaults__, "clock", lambda: round(trio.current_time() * 1000))
 
 
 # --- Changes ------------------------------------------------------------------------------------------------
@@ -199,9 +156,7 @@ def run_calmly(ordering, tell, readers=4):
     story = Story(begin, groups=1, nodes=3)
     story.internet.weather, story.internet.shape = Weather(delay_ms=(1, 1)), Shape(1 << 18, 1 << 16)
     story.cluster.sync_ms.update(dict.fromkeys(story.cluster.nodes, (1, 1)))
-    story.cluster.config.update(
-        engine=EngineSettings(), ordering=ordering, grpc=("0.0.0.0", GRPC), etcd=((("0.0.0.0", ETCD), ""),)
-    )
+    story.cluster.config.update(engine=EngineSettings(), ordering=ordering, **PORTS)
     story.run()
 
 

@@ -83,6 +83,7 @@ RETRY_FIRST_MS: Final = 20
 RETRY_MAX_MS: Final = 1000
 OVERLOADED_MAX: Final = 8
 """A watch ends after its stream was refused this many times because nodes were overloaded."""
+_AVOIDED_RANK: Final = 2
 
 
 class Watches:
@@ -98,6 +99,7 @@ class Watches:
         "_idle",
         "_next_stream_id",
         "_progress_due",
+        "_unserved",
         "_watches",
         "held_answers",
         "streams",
@@ -117,6 +119,9 @@ class Watches:
         """The streams whose WATCH request is sent and not yet answered."""
         self._idle: dict[WatchStream, None] = {}
         """The streams that the client has not yet asked any node to serve."""
+        self._unserved: dict[WatchStream, int] = {}
+        """The streams that a node has sent away or ignored, or that found no node, with the time since which
+        no node has served them. The oldest comes first."""
         self._credit_due: dict[WatchStream, None] = {}
         """The streams for which the next poll sends more flow-control credit to the node."""
         self._progress_due: dict[SessionWatch, None] = {}
@@ -130,6 +135,18 @@ class Watches:
         """Whether the driver should poll now, because a watch's reader must be woken, or a node must be told
         that it may send more events."""
         return bool(self._credit_due or self.woken)
+
+    def is_stranded(self, now_ms: int) -> bool:
+        """Whether a watch misses changes, because it has found no node that serves one of its streams. An
+        ordinary move between nodes is too short to count."""
+        for since_ms in self._unserved.values():
+            return now_ms >= since_ms + self._dispatcher.context.settings.probe_ms
+        return False
+
+    def stranded_names(self, now_ms: int) -> set[str]:
+        """Returns the names of the primitives whose watches are stranded; see :meth:`is_stranded`."""
+        until_ms = now_ms - self._dispatcher.context.settings.probe_ms
+        return {stream.watch.name[1] for stream, since_ms in self._unserved.items() if since_ms <= until_ms}
 
     # --- Calls --------------------------------------------------------------------------------------
 
@@ -188,6 +205,7 @@ class Watches:
         for stream in watch.streams:
             self._unwatch(stream)
             self._idle.pop(stream, None)
+            self._unserved.pop(stream, None)
             group = stream.session
             self.streams.drop(stream)
             if group is not None:
@@ -342,6 +360,8 @@ class Watches:
             self._connections.wake_by(now_ms, stream.retry_ms)
             return
         link = self._pick(now_ms, session.group)
+        if link is None and stream.watch.is_live:
+            self._unserved.setdefault(stream, now_ms)
         if link is not None:
             self.ask(now_ms, stream, link)
         elif (denial := self._denial_by_replicas(session.group)) is not None:
@@ -367,7 +387,8 @@ class Watches:
 
     def _pick(self, now_ms: int, group: GroupId) -> NodeLink | None:
         """Chooses the connection on which to watch a group: the connection to its leader, or else to another
-        node with a replica. If no such node is connected and answering, dials them and returns None."""
+        node with a replica. Returns None if no such node is connected and answering. Dials the other
+        replicas if the client has none, or only those that it avoids."""
         routes = self._connections.routes
         self._connections.dial_for_group(now_ms, group)
         leader, best_link, best_rank = routes.leaders.get(group), None, 4
@@ -380,10 +401,10 @@ class Watches:
             if link.is_silent:
                 continue
             is_avoided = link.leaving or link.has_no_room or self._avoided.get((group, node), 0) > now_ms
-            rank = 2 * is_avoided + (node != leader)
+            rank = _AVOIDED_RANK * is_avoided + (node != leader)
             if rank < best_rank:
                 best_link, best_rank = link, rank
-        if best_link is None or best_link.has_no_room:
+        if best_rank >= _AVOIDED_RANK:
             for node in unconnected_nodes:
                 self._connections.dial_node(now_ms, node)
         return best_link
@@ -477,6 +498,7 @@ class Watches:
         if stream is None:
             return
         stream.on_served(revision)
+        self._unserved.pop(stream, None)
         # Send one request at once. It tells the node that this client will ask for watermarks whenever it
         # needs them.
         self._send_watermark_request(now_ms, stream, link)
@@ -570,12 +592,14 @@ class Watches:
         link.has_no_room = link.has_no_room or code == Code.OVERLOADED
         self._retry_later(now_ms, stream)
         if code == Code.WRONG_SLOT:
+            self._unserved.pop(stream, None)
             self.held_answers.release(now_ms, group)
             self._connections.request_map_once(now_ms, link)
         elif code == Code.UNKNOWN_PRIMITIVE:
             self._resolve_again(now_ms, watch)
         elif code == Code.UNAVAILABLE or (code == Code.OVERLOADED and stream.tries < OVERLOADED_MAX):
             if link.node_id is not None and code == Code.UNAVAILABLE:
+                self._unserved.setdefault(stream, now_ms)
                 self._avoid(now_ms, group, link.node_id)
                 self._connections.request_map_once(
                     now_ms, link
@@ -602,6 +626,7 @@ class Watches:
             for stream in watch.streams:
                 self._unwatch(stream)
                 self._idle.pop(stream, None)
+                self._unserved.pop(stream, None)
                 self.streams.drop(stream)
             watch.streams.clear()
             watch.primitive = None
@@ -652,6 +677,7 @@ class Watches:
             if now_ms >= asked_ms + WATCH_TIMEOUT_MS:
                 if link.node_id is not None:
                     self._avoid(now_ms, stream.session.group, link.node_id)
+                self._unserved.setdefault(stream, now_ms)
                 self._unwatch(stream)
             else:
                 self._connections.wake_by(now_ms, asked_ms + WATCH_TIMEOUT_MS)

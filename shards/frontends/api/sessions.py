@@ -319,6 +319,11 @@ class Session:
             needed.update(core.watches.streams, (one for one in core.groups if core.groups[one].is_in_use))
         return needed
 
+    def stranded_names(self) -> set[str]:
+        """Returns the names of the primitives that the session watches, but gets no events of."""
+        drivers = [client.driver for client in (self.client, self._watch_client) if client is not None]
+        return {name for driver in drivers for name in driver.core.watches.stranded_names(driver.clock())}
+
     async def _end_late_calls(self) -> None:
         """During an outage, cancels the calls that are about to reach their deadline. Runs until cancelled.
         One timer serves all calls, since few come near their deadline."""

@@ -179,6 +179,11 @@ class FollowerReads:
             return None
         if not any(pending.query.read == Read.STALE for pending in self._waiting):
             return None
+        return self.begin_round(now_ms)
+
+    def begin_round(self, now_ms: int) -> int:
+        """Returns the number of a new request for the leader's commit index, which the caller must send."""
+        rounds = self._rounds
         self._number = (self._number + 1) & 0xFFFF_FFFF_FFFF_FFFF
         rounds[self._number] = now_ms
         if len(rounds) > ROUNDS_MAX:
@@ -193,6 +198,13 @@ class FollowerReads:
             for earlier_number in [known for known in self._rounds if self._rounds[known] <= began_ms]:
                 del self._rounds[earlier_number]
             self._proofs = [*self._proofs[-ROUNDS_MAX:], _ProvenState(began_ms, index)]
+
+    def find_proven_ms(self, applied: Index) -> int | None:
+        """Returns the time before which all committed writes are proven to be applied here, or None if there
+        is no proof yet. ``applied`` is this replica's applied index."""
+        if self._proofs:
+            self._take_proofs(applied)
+        return self._proven_ms
 
     def _take_proofs(self, applied: Index) -> None:
         for proof in self._proofs:

@@ -210,7 +210,7 @@ class Observer(_Candidates):
         """Serves the client until cancelled. Raises Failure like :meth:`WaitQueues.wait`."""
         self._feed.usage.add_watch(len(self.start))
         try:
-            with self._feed.source.require_events():
+            with self._feed.source.require_contact():
                 while True:
                     if not self._revision:
                         await self._load(space)

@@ -15,7 +15,7 @@ import trio
 
 from quorate.primitives.handles.watch import WatchPort
 from quorate.primitives.wire.ids import PrimitiveId
-from quorate.router.client.client import attach
+from quorate.router.client.client import Client, attach
 from quorate.router.client.driver import Soon
 from quorate.router.client.trio_driver import dial_without_refresh
 from quorate.router.links.link import ByteLink
@@ -27,6 +27,10 @@ from quorate.shards.frontends.grpc.wire.status import Status
 
 CHECK_S: Final = 1.0
 """How often the node checks that it can still get events."""
+LEADERLESS_S: Final = 4.0
+"""A node that knows no leader for this long counts as cut off. Streams that require a leader end sooner."""
+CUT_OFF: Final = "etcdserver: this node is cut off from the key space; resume at another endpoint"
+"""Not etcd's "no leader", because etcd's clients give up a watch after that error. They resume after this."""
 NO_EVENTS: Final = (
     "etcdserver: this node has no working replica of the key space, and with access control it needs TLS to"
     " get events from other nodes; use another endpoint, or give the nodes certificates"
@@ -56,6 +60,8 @@ class EventSource:
         self.primitive: PrimitiveId | None = None
         """The id of the key space that was watched most recently; None before the first watch."""
         self._waiting_scopes: Final[set[trio.CancelScope]] = set()
+        self._stream_scopes: Final[set[trio.CancelScope]] = set()
+        self._clients: Final[set[Client]] = set()
 
     @asynccontextmanager
     async def events(self, after: int) -> AsyncIterator[WatchPort]:
@@ -66,9 +72,13 @@ class EventSource:
         async with attach([self._address], self._dial, name="etcd watches") as client:
             client.driver.soon = self._soon
             space = KeySpace(client, self._namespace)
-            async with await space.watch(after, is_kept=True) as events:
-                self.primitive = space.ref.primitive
-                yield events
+            self._clients.add(client)
+            try:
+                async with await space.watch(after, is_kept=True) as events:
+                    self.primitive = space.ref.primitive
+                    yield events
+            finally:
+                self._clients.remove(client)
 
     async def _dial(self, address: str) -> ByteLink:
         await trio.lowlevel.checkpoint()
@@ -101,11 +111,35 @@ class EventSource:
                 return
         raise Failure(Status.UNAVAILABLE, NO_EVENTS)
 
+    @contextmanager
+    def require_contact(self) -> Iterator[None]:
+        """Like :meth:`require_events`, but also raises Failure if this node is cut off from the key space's
+        group. It is for streams, which lose nothing by moving to another node. A new stream lasts until the
+        next check, so that clients do not retry in a busy loop while no node can serve them."""
+        with self.require_events(), trio.CancelScope() as scope:
+            self._stream_scopes.add(scope)
+            try:
+                yield
+            finally:
+                self._stream_scopes.remove(scope)
+        if scope.cancelled_caught:
+            raise Failure(Status.UNAVAILABLE, CUT_OFF)
+
+    def _is_stranded(self) -> bool:
+        return any(one.driver.core.watches.is_stranded(one.driver.clock()) for one in self._clients)
+
     async def run(self) -> None:
         """Periodically checks that this node can still get events. If it cannot, cancels all
-        :meth:`require_events` blocks. Runs until cancelled."""
+        :meth:`require_events` or :meth:`require_contact` blocks. Runs until cancelled."""
+        leaderless_s = 0.0
         while True:
             await trio.sleep(CHECK_S)
+            leaderless_s = 0.0 if self._view.leader() else leaderless_s + CHECK_S
             if self._waiting_scopes and not self._can_get_events():
                 for scope in self._waiting_scopes:
+                    scope.cancel()
+            elif leaderless_s >= LEADERLESS_S * self._view.patience() or (
+                not leaderless_s and self._is_stranded()
+            ):
+                for scope in self._stream_scopes:
                     scope.cancel()

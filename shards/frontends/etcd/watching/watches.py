@@ -279,7 +279,7 @@ async def serve_watches(exchange: Exchange, space: KeySpace, feed: Feed, progres
         async with trio.open_nursery() as nursery:
             stream = _Stream(exchange, space, feed, nursery, progress_s)
             try:
-                with feed.source.require_events():
+                with feed.source.require_contact():
                     await stream.run()
             finally:
                 stream.is_closed = True
