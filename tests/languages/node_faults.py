@@ -9,7 +9,9 @@ from pathlib import Path
 from tests.helpers.waiting import wait_until
 
 PEERS_ONLY = "tests.languages.patches.peers_only"
+CUT_LINKS = "tests.languages.patches.cut_links"
 NO_FENCE = "tests.languages.patches.no_fence"
+PARTITIONS = ("partial", "deaf", "unheard")
 _ESTABLISHED = "01"
 
 
@@ -52,9 +54,39 @@ def is_renewed(grant, timeout_s):
 
 
 @contextmanager
+def cut_links(pairs):
+    """During the block, the second node of each pair gets nothing from the first. Needs ``CUT_LINKS``."""
+    marks = [
+        source.log.with_name(
+            "-".join(["cut", *(one.peer_address.rpartition(":")[2] for one in (source, target))])
+        )
+        for source, target in pairs
+    ]
+    for mark in marks:
+        mark.touch()
+    try:
+        yield
+    finally:
+        for mark in marks:
+            mark.unlink()
+
+
+def partition(cluster, node, how):
+    """Returns the links that one of ``PARTITIONS`` cuts. ``partial`` cuts one link in both directions."""
+    others = [one for one in cluster.nodes if one is not node]
+    inward, outward = [(one, node) for one in others], [(node, one) for one in others]
+    return {"partial": [inward[0], outward[0]], "deaf": inward, "unheard": outward}[how]
+
+
+@contextmanager
 def failing(cluster, node, how):
     """The node is killed, frozen or cut off during the block. ``restart`` stops and starts every node in
     turn, and the block runs while the last one is down."""
+    if how in PARTITIONS:
+        with cut_links(partition(cluster, node, how)):
+            yield
+        cluster.heal().wait()
+        return
     if how == "restart":
         for other in cluster.nodes:
             cluster.heal().wait()

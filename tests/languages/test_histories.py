@@ -3,7 +3,8 @@
 Two programs of one language use every type that has a model, through proxies or through ``--grpc``. Each
 fault strikes while the first program holds contested grants. A node, a proxy and a program are each killed
 once and frozen once. A direct program's node is also cut off from the other nodes, and all nodes restart in
-turn. Its grants must survive each fault of a node, also while their slots move.
+turn. Its grants must survive each fault of a node, also while their slots move. Partitions cut one
+link of a node, or all its links in one direction. No watch may fall silent meanwhile.
 
 Each fault has a history of its own, in which a call whose error is ``safe`` counts as having had no effect.
 The seed chooses the order, the nodes and the calls, but not the timing.

@@ -12,6 +12,7 @@ from quorate.router.session.watching import watches as session_watches
 from quorate.router.session.watching.streams import WatchStream
 from quorate.router.wire.watchframes import Watermark, WireEvent
 from quorate.shards.engine.watches import group_watches as streams
+from quorate.shards.engine.watches.contact import Contact
 from quorate.shards.replica.group.follower_reads import FollowerReads
 from quorate.shards.replica.messages.outbox import Outbox
 from tests.mutations.registry import Patch, mutation
@@ -142,3 +143,13 @@ def _marks_ahead_of_their_events(patch: Patch) -> None:
         return whole([mark._replace(revision=mark.revision + 1) for mark in marks])
 
     patch.setattr(streams, "encode_watermarks", ahead)
+
+
+@mutation(
+    "watch-stays-at-a-cut-off-node",
+    "A node keeps the watches of a replica that is cut off from its group.",
+    rule="a watch leaves a node that is cut off",
+    suites=("lasting-watch",),
+)
+def _watch_stays_at_a_cut_off_node(patch: Patch) -> None:
+    patch.setattr(Contact, "tick", lambda *arguments: [])

@@ -93,6 +93,7 @@ SAMPLE: Final[dict[str, dict[str, str | int]]] = {
             "test_keepalives_of_sessions_with_rows_in_slots_that_left_need_a_newer_map"
         ),
     },
+    "lasting-watch": {"watch-stays-at-a-cut-off-node": 1},
     "moving": {"frozen-slots-served": 0},
     "nopaxos-bare": {"logged-before-sync": 0},
     "reads-unit": {

@@ -307,6 +307,9 @@ SUITES: Final[dict[str, Files | Seeds]] = {
     "watches-unit": _units("watching", "router_watches", "watching_deletions", "client_watches"),
     "watch": _world(Setting(workloads=("watch",))),
     "watch-log": _world(Setting(workloads=("watch-log", "watch-log-pinned"))),
+    "lasting-watch": _judged(
+        Setting(workloads=("lasting-watch",), faults=("lasting_cut",), callers=1, fault_ms=20_000)
+    ),
     # A cluster on a database.
     "database-calm": _on_database(),
     "database-cut-off": _on_database("depose", workloads=("counter", "register", "reads")),

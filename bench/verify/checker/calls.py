@@ -55,7 +55,7 @@ class Call:
         self.read: Final = read
         self.extra: Final = dict(extra or {})
         """Optional fields: ``session``, ``bound_ms``, ``after``, ``watch``, ``key``, ``pinned``,
-        ``until_us``."""
+        ``until_us``, ``silence_ms``."""
         self.line: Final = line
         """The number of the history line on which the call began, counted from 1. The checker orders calls in
         time by line numbers."""

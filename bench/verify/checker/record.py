@@ -277,7 +277,7 @@ class _Reader:
         self.calls.append(call)
 
     def _check_extra(self, read: str | None, extra: dict[str, Any]) -> None:
-        for field in ("bound_ms", "after", "until_us"):
+        for field in ("bound_ms", "after", "until_us", "silence_ms"):
             if field in extra and not _is_whole(extra[field]):
                 self.reject(f"{field!r} must be a whole number from 0")
         for field in ("session", "watch"):

@@ -20,6 +20,9 @@ A watch with ``after`` must also deliver everything between that revision and it
 delivered any event for a key, the checker notices its missing events only if all keys are in one partition.
 Each ``put`` or ``removed`` event must be matched to a different call that can have caused it (``makers.py``).
 A ``removed`` or ``expired`` key must have been put before.
+
+An ``open`` with ``silence_ms`` says that the program reads without a pause, and reaches every node that the
+writers reach. The watch must then not fall silent for that long while writes succeed (``silences.py``).
 """
 
 from __future__ import annotations
@@ -41,6 +44,7 @@ from quorate.bench.verify.checker.events import (
 from quorate.bench.verify.checker.makers import Conflict, find_conflict
 from quorate.bench.verify.checker.moves import ABSENT, BadResult, freeze, require_int
 from quorate.bench.verify.checker.objects import Finding, call_position
+from quorate.bench.verify.checker.silences import Silences
 
 WATCHED: Final = ("map", "set", "register")
 KEYED: Final = {*CONTENT_EVENTS, *REMOVAL_EVENTS}
@@ -163,6 +167,7 @@ class _Facts:
             else:
                 unplaced.setdefault(change.key, []).append(change)
         self._unplaced: Final = unplaced
+        self._silences: Final = Silences(self.changes, self.placed, self.partitions)
         self._conflicts: Final = list(self._find_conflicts())
 
     def _find_conflicts(self) -> Iterator[Conflict]:
@@ -194,6 +199,15 @@ class _Facts:
         for known_conflict in self._conflicts:
             if known_conflict.calls[0].line in event_lines:
                 raise _Violation(known_conflict.reason, *known_conflict.calls)
+        if "silence_ms" in watch.opened.extra:
+            self._check_silence(watch, watch.opened.extra["silence_ms"] * 1000)
+
+    def _check_silence(self, watch: _Watch, limit_us: int) -> None:
+        for event in watch.events:
+            if (found := self._silences.find(event, watch.opened, limit_us)) is not None:
+                cause, worked_us = found
+                reason = f"fell silent: its partition took writes for {worked_us / 1e6:.1f} s before it got"
+                raise _Violation(f"{reason} {event}", event.call, cause)
 
     def _check_order(
         self, watch: _Watch, event: Event, before: Event | None, seen: set[tuple[int, int, str]]

@@ -116,6 +116,29 @@ class OneWay(_Partition):
 
 
 @fault
+class Partial(_Partition):
+    """Cuts one link between two nodes, in one direction or both, for longer than a watch may be silent."""
+
+    NAME = "partial"
+    SECONDS = (14.0, 18.0)
+
+    async def begin(self) -> str:
+        node = await self.surroundings.pick_node()
+        other = self.random.choice([name for name in self.cluster.names if name != node])
+        pairs = self.random.sample(pairs_between([node], [other]), self.random.randint(1, 2))
+        self.cut(pairs)
+        return ", ".join(f"{target} does not hear {source}" for source, target in pairs)
+
+
+@fault
+class LongOneWay(OneWay):
+    """Like ``one-way``, but for longer than a watch may be silent."""
+
+    NAME = "long-one-way"
+    SECONDS = Partial.SECONDS
+
+
+@fault
 class CutClients(_Partition):
     """Lets the clients reach only one node, or none."""
 

@@ -244,6 +244,7 @@ class _RecordedWatch:
         self._name = name
         self._watch = watch
         self._label = label
+        self.limits: dict[str, Any] = {}
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._watch, name)
@@ -252,7 +253,9 @@ class _RecordedWatch:
         async def enter() -> None:
             await self._watch.__aenter__()
 
-        await self._client.record("watch", self._name, "open", [self._kind], enter, watch=self._label)
+        await self._client.record(
+            "watch", self._name, "open", [self._kind], enter, watch=self._label, **self.limits
+        )
         return self
 
     async def __aexit__(self, *error: Any) -> None:
@@ -264,6 +267,13 @@ class _RecordedWatch:
     async def __anext__(self) -> Any:
         call = self._watch.__anext__
         return await self._client.record("watch", self._name, "next", [], call, watch=self._label)
+
+
+def limit_silence(watch: object, limit_ms: int) -> None:
+    """Makes the checker report a recorded watch that falls silent for ``limit_ms``. Call it before the watch
+    begins."""
+    if isinstance(watch, _RecordedWatch):
+        watch.limits["silence_ms"] = limit_ms
 
 
 class _Unsure(Exception):

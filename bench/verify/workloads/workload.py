@@ -26,6 +26,8 @@ class Workload:
     IS_DRAWN: ClassVar[bool] = True
     """Whether a seed may choose this workload at random. If False, a simulation runs it only when asked by
     name. Adding a workload to the random choice changes the runs of all seeds."""
+    KEEPS_OBJECT: ClassVar[bool] = False
+    """Whether a run on real processes uses one object throughout, instead of a new one every few seconds."""
 
     def __init__(self, name: str = "") -> None:
         self.name = name

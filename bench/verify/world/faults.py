@@ -10,6 +10,7 @@ Network:
 - ``isolate``, ``split``, ``one_way``: cut off a node, a minority, or one direction of a link
 - ``deaf``: a node receives nothing, or no other node receives its messages
 - ``bridge``: the cluster splits in two, and only one node reaches both sides
+- ``lasting_cut``: one of the cuts above, which begins early and lasts until the run heals
 - ``ring``: each node reaches a different majority
 - ``flap``: links are cut and opened again and again; ``clog``: they stall, and then everything arrives
 - ``weather``: delays, losses, duplicates, reordering and broken connections
@@ -152,6 +153,11 @@ def _draw_ring(random: Random, nodes: Nodes) -> Details:
 def _draw_flapping(random: Random, nodes: Nodes) -> Details:
     shape = random.choice((_draw_isolation, _draw_split, _draw_direction, _draw_bridge))
     return {"pairs": shape(random, nodes)["pairs"], "gap_ms": random.choice((15, 60, 250, 700))}
+
+
+def _draw_lasting_cut(random: Random, nodes: Nodes) -> Details:
+    shapes = (_draw_isolation, _draw_split, _draw_direction, _draw_deafness, _draw_bridge)
+    return random.choice(shapes)(random, nodes)
 
 
 def _draw_clog(random: Random, nodes: Nodes) -> Details:
@@ -433,6 +439,7 @@ UPGRADE: Final = "upgrade"
 """The name of the fault kind that starts the cluster on the previous release, and upgrades it node by node to
 the current release."""
 HUNG_DISK: Final = "hung_disk"
+LASTING_CUT: Final = "lasting_cut"
 KINDS: Final[dict[str, Kind]] = {
     "crash": Kind(draw_node, _crash_one),
     "crash_minority": Kind(_draw_minority, _crash),
@@ -443,6 +450,7 @@ KINDS: Final[dict[str, Kind]] = {
     "deaf": Kind(_draw_deafness, _cut),
     "bridge": Kind(_draw_bridge, _cut),
     "ring": Kind(_draw_ring, _cut),
+    LASTING_CUT: Kind(_draw_lasting_cut, _cut, is_usual=False, in_bare=False),
     "flap": Kind(_draw_flapping, _flap),
     "clog": Kind(_draw_clog, _clog_links),
     "weather": Kind(_draw_weather, _degrade_network),

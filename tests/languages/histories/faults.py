@@ -14,17 +14,20 @@ from itertools import product
 import quorate.testing
 from quorate import QuorateError
 from quorate.bench.verify.checker.kinds import KIND_BY_TYPE
+from quorate.bench.verify.checker.silences import SILENCE_MS
 from tests.helpers.waiting import GUARD_S, wait_until
 from tests.languages.histories.callers import GRANTS, Caller, now_us
 from tests.languages.histories.programs import TIMEOUT_S, Program, launcher
 from tests.languages.histories.watchers import WATCHED, Watcher, watched_by_python
-from tests.languages.node_faults import PEERS_ONLY, failing, find_node
+from tests.languages.node_faults import CUT_LINKS, PARTITIONS, PEERS_ONLY, failing, find_node
 
 _OF_NODES = [*product(("kill", "freeze", "cut_off", "restart"), ["node"])]
 FAULTS = {
     "proxy": [*product(("kill", "freeze"), ("node", "proxy", "program"))],
     "nodes": [*_OF_NODES, ("kill", "program"), ("freeze", "program")],
     "nodes with moving slots": _OF_NODES,
+    "nodes with cut links": [*product(PARTITIONS, ["node"])],
+    "proxy with cut links": [*product(PARTITIONS, ["node"])],
 }
 """By the way in which programs reach the cluster: how each fault strikes, and its victim."""
 DIRECT_TIMEOUT_S = 15
@@ -45,8 +48,9 @@ def struck(pid, how):
 @contextmanager
 def stage(command, way, folder, *planted):
     """``planted`` names more modules for the nodes to import."""
-    is_direct = way != "proxy"
+    is_direct = way.startswith("nodes")
     machines = ["quorate.bench.verify.workloads.machine", PEERS_ONLY, *planted]
+    machines += [CUT_LINKS] if "cut links" in way else []
     with (
         quorate.testing.cluster(
             groups=2, machines=machines, grpc=True, directory=folder / "nodes"
@@ -81,7 +85,7 @@ class Stage:
     def _play(self, episode, how, victim, expected):
         self.running = {}
         watchers = self.begin(
-            Watcher(episode, program, type, expected[type])
+            Watcher(episode, program, type, expected[type], is_prompt=victim == "node")
             for program in (self.first, self.rival)
             for type in WATCHED
             if type in self.types
@@ -91,9 +95,10 @@ class Stage:
         holders = [one for one in firsts if one.type in GRANTS]
         episode.keeps = True
         self.until("no grant to keep", lambda: [one for one in holders if not one.has_kept])
-        if victim == "node" and self.way == "proxy":
+        if victim == "node" and self.way.startswith("proxy"):
             with failing(self.cluster, random.Random(episode.name).choice(self.cluster.nodes), how):
-                time.sleep(1.5 * TIMEOUT_S)  # The fault must outlast every lease.
+                # The fault must outlast every lease. A partition must also outlast a watch's longest silence.
+                time.sleep(max(1.5 * TIMEOUT_S, 1.4 * SILENCE_MS / 1000 if how in PARTITIONS else 0))
         elif victim == "node":
             with self.moving_slots(episode) if "slots" in self.way else nullcontext():
                 self.move_session(episode, how, holders)

@@ -7,6 +7,7 @@ from contextlib import ExitStack, contextmanager
 
 from quorate.bench.verify.checker import watches
 from quorate.bench.verify.checker.kinds import KIND_BY_TYPE
+from quorate.bench.verify.checker.silences import SILENCE_MS
 from quorate.router.blocking import handles_generated
 from tests.languages.histories.callers import Caller
 from tests.languages.histories.programs import Failed
@@ -43,10 +44,12 @@ class Watcher(Caller):
     """A watch that begins before its primitive exists, and must last as long as its program. Its events also
     go into the history if the checker can judge them."""
 
-    def __init__(self, episode, program, type, expected):
+    def __init__(self, episode, program, type, expected, *, is_prompt=False):
+        """``is_prompt`` says that no fault strikes the program, so that the watch must not fall silent."""
         super().__init__(episode, program, type, False)
         self.expected, self.seen, self.is_closed = expected, [], False
-        self.note("invoke", kind="watch", name=self.name, op="open", args=[self.kind])
+        limits = {"silence_ms": SILENCE_MS} if is_prompt else {}
+        self.note("invoke", kind="watch", name=self.name, op="open", args=[self.kind], **limits)
         self.watch = self.handle("watch")
         self.note("ok", result=None)
 
