@@ -84,6 +84,8 @@ def list_jobs(
         engine, gate, parts.address, parts.dial_local, clock=platform.clock, random=platform.random
     )
     yield "looking for cut links", partition_watcher.run
+    if config.bootstrap_wait_s:
+        yield "bootstrapping the cluster", partial(parts.peers.bootstrap_after, config.bootstrap_wait_s)
     if config.join:
         yield "announcing a new address", partial(announce_address, parts)
     yield "watching for expired tokens", partial(log_expired_tokens, parts.cluster)

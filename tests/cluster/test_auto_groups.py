@@ -12,7 +12,7 @@ pytestmark = pytest.mark.cluster
 def test_each_process_of_a_host_gets_a_group_and_a_restart_warns_of_nothing(tmp_path):
     port, file = free_port(2), tmp_path / "n1.toml"
     file.write_text('name = "n1"\ndata = "n1"\ngroups = "auto"\nprocesses = 2\n')
-    flags = [f"--config={file}", f"--listen=127.0.0.1:{port}", f"--peer=127.0.0.1:{port + 100}"]
+    flags = [f"--config={file}", f"--listen=127.0.0.1:{port}", f"--cluster=n1=127.0.0.1:{port + 100}"]
     for _ in range(2):
         node = NodeProcess(flags, tmp_path / "n1.log", log_level="warning")
         try:

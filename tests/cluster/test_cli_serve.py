@@ -46,8 +46,8 @@ def alone(data: Path, port: int, name: str = "n1") -> list[str]:
         str(data),
         "--listen",
         f"127.0.0.1:{port}",
-        "--peer",
-        f"127.0.0.1:{port + 100}",
+        "--cluster",
+        f"{name}=127.0.0.1:{port + 100}",
         "--groups",
         "2",
     ]

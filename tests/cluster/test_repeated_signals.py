@@ -25,7 +25,7 @@ pytestmark = [
     pytest.mark.skipif(not hasattr(os, "pidfd_open"), reason="only a pidfd keeps a process id from reuse"),
 ]
 
-SERVE = "serve --name n1 --data n1 --listen 127.0.0.1:{port} --peer 127.0.0.1:{peer} --groups 2"
+SERVE = "serve --name n1 --data n1 --listen 127.0.0.1:{port} --cluster n1=127.0.0.1:{peer} --groups 2"
 COMMANDS = {
     "processes": (f"{SERVE} --processes 2", 2),
     "serve": (SERVE, 1),

@@ -37,6 +37,8 @@ def serving(
     port = free_port(1)
     ports = "--listen", f"127.0.0.1:{port}", "--peer", f"127.0.0.1:{port + 100}"
     options = ["--name", name, "--data", str(data), *ports, *flags, *_provide_module(data, module)]
+    if not (data / "store").exists() and "--join" not in flags:
+        options += ["--cluster", f"{name}={ports[-1]}"]
     node = NodeProcess(options, data.with_name(f"{name}.log"), folder=data.parent, code=code)
     try:
         node.wait_until_ready()

@@ -43,6 +43,14 @@ EXCEPTIONS: Final[dict[str, str]] = {
 """The ids of the release's tests that must fail now, each with the wrong result or the removed feature."""
 UPGRADE_STEPS: Final = {
     b"(quorate.StateMachine):": b"(quorate.StateMachine, version=1):",
+    # A first start with a peer port needs --cluster.
+    b'f"--peer=127.0.0.1:{port + 100}"': b'f"--cluster=n1=127.0.0.1:{port + 100}"',
+    b"--peer 127.0.0.1:{peer}": b"--cluster n1=127.0.0.1:{peer}",
+    b'"--peer",\n        f"127.0.0.1:': b'"--cluster",\n        f"{name}=127.0.0.1:',
+    b'flags += "--listen", self.addresses[host]': (
+        b'flags += "--listen", self.addresses[host], '
+        b'*(() if {"--join", "--cluster"} & {*flags} else ("--cluster", f"n{host}={self.peers[host]}"))'
+    ),
     b".resize(1)": b".configure(permits=1)",
 }
 """The edits that the changelog asks for. They are made in the release's tests, but not in its manual."""

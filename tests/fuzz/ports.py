@@ -45,7 +45,7 @@ class Served:
         first = free_port(4)
         self.ports: Final = {name: first + at for at, name in enumerate(_PORTS)}
         listen, peer, admin, health = (f"{HOST}:{port}" for port in self.ports.values())
-        flags = ["--name", NODE, "--data", str(directory), "--listen", listen, "--peer", peer]
+        flags = ["--name", NODE, "--data", str(directory), "--listen", listen, "--cluster", f"{NODE}={peer}"]
         self.tls: quorate.Tls | None = None
         if certificates is not None:
             own, ca = certificates / f"{NODE}.crt", certificates / "ca.crt"

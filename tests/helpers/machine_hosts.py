@@ -36,6 +36,7 @@ class Hosts:
         flags += "--listen", self.addresses[host]
         flags += ("--machine", "orders") if source else ()
         flags += () if "--join" in flags else ("--groups", "2")
+        flags += () if {"--join", "--cluster"} & {*flags} else ("--cluster", f"n{host}={self.peers[host]}")
         log = self._folder / f"{self._starts}.log"
         node = NodeProcess(flags, log, folder=self._deploy(source, host), **options)
         self._ends.callback(node.end)

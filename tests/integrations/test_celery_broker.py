@@ -756,7 +756,6 @@ def test_a_url_for_tls_names_the_certificates(tmp_path: Path) -> None:
         name="n1",
         data=tmp_path / "data",
         listen=f"127.0.0.1:{port}",
-        peer=f"127.0.0.1:{port + 100}",
         groups=1,
         tls=quorate.Tls(tmp_path / "ca.crt", tmp_path / "n1.crt", tmp_path / "n1.key"),
     )

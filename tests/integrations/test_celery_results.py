@@ -217,7 +217,6 @@ def test_a_url_may_name_certificates(tmp_path: Path) -> None:
         name="node",
         data=tmp_path / "node",
         listen=f"127.0.0.1:{port}",
-        peer=f"127.0.0.1:{port + 100}",
         groups=1,
         tls=Tls(ca, tmp_path / "node.crt", tmp_path / "node.key"),
     )

@@ -39,7 +39,7 @@ def python(tmp_path, tmp_path_factory):
     [
         "dev --data data --port {port}",
         "serve --name n1 --data data --listen 127.0.0.1:{port}",
-        "serve --name n1 --data data --listen 127.0.0.1:{port} --peer 127.0.0.1:{peer} --processes 2",
+        "serve --name n1 --data data --listen 127.0.0.1:{port} --cluster n1=127.0.0.1:{peer} --processes 2",
         "kubernetes node --hosts localhost --data data --server http://127.0.0.1:{port}",
         "recover data",
         "snapshot restore backup data --name n1",

@@ -81,6 +81,7 @@ class Record:
     def __init__(self, store_id: bytes) -> None:
         self.store_id: Final = store_id
         self._founding: dict[str, bytes] | None = None
+        self.founded_ms: Final = 0
         self.admission: bytes | None = None
 
     @property

@@ -6,6 +6,7 @@
 - ``certificates.py``, ``proof.py``: checks the certificates of peers, when they connect and while they stay
   connected
 - ``handshake.py``, ``bootstrap.py``: the rules by which nodes accept each other and form a cluster
+- ``lone_founder.py``: stops a node that bootstraps a cluster alone because it has lost its directory
 - ``joining.py``, ``membership.py``: how a new node is admitted, and which peers nodes accept once the cluster
   has formed
 - ``peers.py``: applies these rules, and reports peers to the engine; ``owner.py``: its interface

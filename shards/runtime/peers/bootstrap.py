@@ -66,6 +66,10 @@ class NodeRecord(FoundingRecord, Protocol):
     """The durable record of a node's cluster membership, which the node keeps in its data directory."""
 
     @property
+    def founded_ms(self) -> int:
+        """The Unix time in milliseconds at which the initial members were recorded; 0 if it is unknown."""
+
+    @property
     def admission(self) -> bytes | None:
         """The encoded ``Admission`` of a node that joined its cluster. None for an initial member."""
 
@@ -318,10 +322,14 @@ class Bootstrapper:
     """The bootstrap state of one initial member. It collects the other members' store ids, and decides when
     the cluster has formed."""
 
-    def __init__(self, options: StartOptions, record: FoundingRecord, *, formed: bool) -> None:
-        """``formed`` says whether the store has a replica of group 0. Raises :class:`ListMismatch` if the
-        store was set up with other nodes than ``options`` lists, and :class:`StoreDamaged` if the cluster has
+    def __init__(
+        self, options: StartOptions, record: FoundingRecord, *, formed: bool, waits: bool = False
+    ) -> None:
+        """``formed`` says whether the store has a replica of group 0. With ``waits``, the node records no
+        initial members of its own accord before :meth:`end_wait`. Raises :class:`ListMismatch` if the store
+        was set up with other nodes than ``options`` lists, and :class:`StoreDamaged` if the cluster has
         formed but the record of the initial members is missing."""
+        self._waits = waits
         self._options: Final = options
         self._record: Final = record
         self._names: Final = tuple(name for name, _ in options.cluster)
@@ -401,6 +409,11 @@ class Bootstrapper:
         self._try_to_form()
         return result
 
+    def end_wait(self) -> None:
+        """Lets the cluster form. May block for a disk sync."""
+        self._waits = False
+        self._try_to_form()
+
     def disconnected(self, name: str) -> None:
         """Forgets the store id of a peer that has disconnected, since the peer may return with another store.
         The list of initial members that it has announced stays valid."""
@@ -438,7 +451,7 @@ class Bootstrapper:
         return NodeId(initial_members.index(member) + 1 if member in initial_members else 0)
 
     def _try_to_form(self) -> None:
-        if not self.founding_set and all(name in self._stores for name in self._names):
+        if not self.founding_set and not self._waits and all(name in self._stores for name in self._names):
             self._record_set({name: self._stores[name] for name in self._names})
         own_set = self.founding_set
         others = (name for name in self._names if name != self._options.name)

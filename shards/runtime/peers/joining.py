@@ -6,7 +6,7 @@ idempotent: a store that the cluster knows gets the same ids again.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from random import Random
 from typing import Final
@@ -34,6 +34,7 @@ from quorate.shards.runtime.peers.handshake import (
     describe_old_release,
     encode_hello,
     explain_refusal,
+    is_from_unrelated_cluster,
     is_too_old,
 )
 from quorate.shards.runtime.peers.link import FrameReader
@@ -62,12 +63,16 @@ async def ask_to_join(
     insist: bool,
     credentials: Credentials | None = None,
     met: WelcomeCallback = lambda theirs, address: None,
+    own_peers: Collection[Address] = (),
 ) -> Admission | None:
     """Asks the ``members`` in turn to admit this node, and returns the admission. With ``insist``, it retries
     until a member admits or refuses the node; without ``insist``, it returns None if no member does either.
     Raises :class:`StartError` if the cluster refuses the node, and :class:`NodeRemoved` if the cluster has
     removed the node. ``met`` is called with the WELCOME of each member that answers, even if that member
-    knows no leader."""
+    knows no leader.
+
+    ``own_peers`` are the addresses of the cluster that has admitted this node earlier. An unrelated cluster
+    at one of them does not stop this node, since it may come from a member that has lost its disk."""
     pauses = RetryDelays(RETRY_S, PAUSE_S_MAX)
     logged_reasons: set[str] = set()
     while True:
@@ -78,7 +83,9 @@ async def ask_to_join(
             text = f"{format_host_port(address)}: {reply.text}"
             if reply.code == RefusalCode.REMOVED:
                 raise NodeRemoved(reply.text)
-            is_ignored = reply.code == RefusalCode.PEER_TOO_OLD and bool(hello.node)
+            is_ignored = (reply.code == RefusalCode.PEER_TOO_OLD and bool(hello.node)) or (
+                address in own_peers and is_from_unrelated_cluster(reply)
+            )
             if reply.code != RefusalCode.DISCONNECT and not is_ignored:
                 raise StartError(f"this node cannot join: {reply.text}")
             if insist and text not in logged_reasons:

@@ -10,7 +10,17 @@ from quorate.shards.storage.store.space import BALLAST_FILE as RESERVE
 
 SET_ASIDE_PREFIX: Final = "set-aside"
 """The name prefix of the subdirectories into which a recovery moves stores that it cannot use."""
-STORE_FILES: Final = ("store", "rocks", "founding", "admission", "removed", "recovering", "times", "damaged")
+STORE_FILES: Final = (
+    "store",
+    "rocks",
+    "founding",
+    "admission",
+    "removed",
+    "recovering",
+    "times",
+    "damaged",
+    "contested",
+)
 """The files of a store, in the order in which a recovery moves them into a ``set-aside`` subdirectory. The
 file ``store`` moves first, so that a half-moved directory is never mistaken for a complete store."""
 _OWN_FILES: Final = (*STORE_FILES, "unfinished", "view", "lock", RESERVE)

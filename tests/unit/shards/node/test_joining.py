@@ -31,6 +31,7 @@ class Place:
             data=tmp_path / "n2",
             listen=f"127.0.0.1:{port}",
             peer=f"127.0.0.1:{port + 100}",
+            cluster=f"n2=127.0.0.1:{port + 100}",
             groups=2,
         )
         self.joiner = quorate.ReplicaConfig(

@@ -45,6 +45,7 @@ def configured(certs: Path, data: Path, *, plaintext: bool = False) -> quorate.R
         data=data,
         listen=f"0.0.0.0:{port}",
         peer=f"127.0.0.1:{port + 100}",
+        cluster=f"n1=127.0.0.1:{port + 100}",
         advertise=f"127.0.0.1:{port}",
         groups=1,
         tls=files(certs, "n1"),
@@ -150,7 +151,8 @@ def test_a_client_at_another_port_of_the_node_is_told_so(port: str, tmp_path: Pa
     addresses = {name: f"127.0.0.1:{number}" for name, number in at.items()}
     addresses["peer"] = f"127.0.0.1:{at['listen'] + 1}"
     tls = files(certs, "n1") if port == "peer" else None
-    config = quorate.ReplicaConfig(name="n1", data=tmp_path, groups=1, tls=tls, **addresses)
+    cluster = {"n1": addresses["peer"]}
+    config = quorate.ReplicaConfig(name="n1", data=tmp_path, cluster=cluster, groups=1, tls=tls, **addresses)
     with quorate.blocking.Replica(config) as replica:
         replica.ready(timeout=GUARD_S)
         own = files(certs, "alice") if port == "peer" else None

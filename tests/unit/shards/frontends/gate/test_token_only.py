@@ -64,7 +64,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
         data=tmp_path_factory.mktemp("data"),
         listen=made.address,
         groups=1,
-        peer=f"127.0.0.1:{made.port + 100}",
+        cluster=f"n1=127.0.0.1:{made.port + 100}",
         allow_token_only=True,
         tls=quorate.Tls(folder / "ca.crt", folder / "n1.crt", folder / "n1.key"),
     )

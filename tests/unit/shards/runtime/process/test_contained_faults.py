@@ -129,7 +129,7 @@ async def test_an_unexpected_error_of_a_link_goes_to_its_receiver(
 def test_only_a_node_of_the_cluster_can_tell_another_one_to_stop(code: str, tmp_path: Path) -> None:
     port = free_port(2)
     config = quorate.ReplicaConfig(
-        name="n1", data=tmp_path, listen=f"127.0.0.1:{port}", peer=f"127.0.0.1:{port + 1}", groups=1
+        name="n1", data=tmp_path, listen=f"127.0.0.1:{port}", cluster=f"n1=127.0.0.1:{port + 1}", groups=1
     )
     with quorate.blocking.Replica(config) as replica, replica.client() as client:
         replica.ready(timeout=GUARD_S)

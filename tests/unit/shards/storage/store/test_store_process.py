@@ -40,7 +40,8 @@ from quorate.shards.storage.store.rocks import RocksStore
 
 stores, opening = [], RocksStore.open
 RocksStore.open = lambda *given: stores.append(opening(*given)) or stores[-1]
-config = quorate.ReplicaConfig(name="n1", data=sys.argv[1], listen=sys.argv[2], peer=sys.argv[3], groups=1)
+data, listen, peer = sys.argv[1:]
+config = quorate.ReplicaConfig(name="n1", data=data, listen=listen, cluster={"n1": peer}, groups=1)
 
 def compact():
     state = stores[0]._families[2]
