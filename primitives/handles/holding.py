@@ -12,7 +12,8 @@ first:
    (``host/clients/sessions.py``).
 
 This order also holds when the slot moves (``host/moving/moves.py``), when an administrator ends the session
-(``host/clients/sessions.py``), and when the primitive is deleted (``host/partitions/draining.py``).
+(``host/clients/sessions.py``), when a leader is deposed (``types/election/machine.py``), and when the
+primitive is deleted (``host/partitions/draining.py``).
 
 Beware that a process can be paused between checking its grant and acting on it. Only fencing covers that gap.
 Use the fencing token for resources outside the cluster, and :meth:`Fence.check` in a transaction.
@@ -182,7 +183,8 @@ class Held(InterruptProtected):
         This guarantee holds when the holder dies, is paused or is partitioned; when nodes fail, leaders
         change or slots move; and when the holder's credentials end. A full disk, a quota, ``clear`` of a map
         and ``configure`` of a semaphore end no grant. The guarantee also holds when an administrator ends the
-        session or revokes a right, and when the primitive or its namespace is deleted.
+        session or revokes a right, when a leader is deposed, and when the primitive or its namespace is
+        deleted.
 
         The guarantee does not hold in these cases:
 
@@ -191,8 +193,6 @@ class Held(InterruptProtected):
           the clock looks like a suspend, and ends the grant if it exceeds the remaining time.
         - The cluster is restored from a backup, or recovered after a lost quorum. The new cluster frees
           everything, and may not know the holder.
-        - ``anoint``, ``demote`` or ``evict`` deposes a leader. The next one leads at once. A block raises
-          ``Deposed``, but a term that is held outside a block is not notified.
         - A client revokes a lease of a key space, or deletes the key space. The entries are removed at
           once. Leases with a time to live, and those of etcd, promise nothing: they never expire early, but
           any client with the right to write can revoke them.
@@ -222,7 +222,7 @@ class Held(InterruptProtected):
         finally:
             if self._released:
                 self._release_lease()
-        return answer.code == Code.OK
+        return answer.code == Code.OK and not self.lost
 
     def abandon(self) -> None:
         """Marks the grant as released without sending a release, so the cluster keeps it until the lease

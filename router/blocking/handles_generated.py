@@ -1456,8 +1456,11 @@ class Election(Handle, Generic[V]):
         )
 
     def anoint(self, candidate: Candidate | int, *, timeout: Duration | None = None) -> bool:
-        """Makes a candidate the leader at once, and deposes the current leader. Returns False if the
-        candidate has left the election, as :meth:`promote`, :meth:`demote` and :meth:`evict` do.
+        """Makes a candidate the next to lead, and deposes the current leader. Returns False if the candidate
+        has left the election or is deposed, as :meth:`promote`, :meth:`demote` and :meth:`evict` do.
+
+        The call does not wait for the change. The deposed leader is told, and stays the leader until it has
+        released its term, or for at most its session timeout.
         """
         return self._call(timeout, "anoint", candidate)
 
@@ -1467,13 +1470,13 @@ class Election(Handle, Generic[V]):
 
     def demote(self, candidate: Candidate | int, *, timeout: Duration | None = None) -> bool:
         """Moves a candidate to the end of the queue of candidates. If the candidate is the leader, it is
-        deposed.
+        deposed, as by :meth:`anoint`.
         """
         return self._call(timeout, "demote", candidate)
 
     def evict(self, candidate: Candidate | int, *, timeout: Duration | None = None) -> bool:
         """Removes a candidate from the election. Its campaign raises Deposed. If the candidate is the leader,
-        it is deposed.
+        it is deposed, as by :meth:`anoint`.
         """
         return self._call(timeout, "evict", candidate)
 
@@ -3924,6 +3927,9 @@ class Term(Fence):
     ``with term:`` runs a block and then resigns. If the lease is lost, the block is cancelled and
     SessionLost is raised. If another client deposes this leader, the block is cancelled and Deposed is
     raised. A term can be entered once.
+
+    A deposed leader's term counts as lost. The next candidate leads once this leader has released the term,
+    or when the time that ``remaining()`` last promised is over.
     """
 
     @property

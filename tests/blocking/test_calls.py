@@ -7,6 +7,7 @@ import pickle
 import threading
 import time
 from concurrent.futures import CancelledError, ThreadPoolExecutor, as_completed
+from contextlib import nullcontext
 from itertools import islice
 
 import pytest
@@ -293,6 +294,20 @@ def test_a_leader_learns_that_it_was_deposed(client: Client) -> None:
         assert election.evict(term.id)
         assert deposed.wait(GUARD_S)
         assert term.lost
+
+
+@pytest.mark.parametrize("has_block", [False, True])
+def test_a_deposed_thread_leads_until_it_has_let_go(client: Client, has_block: bool) -> None:
+    election = client.election(f"handed over {has_block}")
+    term = election.stand()
+    with pytest.raises(quorate.Deposed) if has_block else nullcontext(), term if has_block else nullcontext():
+        successor = client.submit(election.stand)
+        wait_until(lambda: election.leadership().candidates)
+        assert election.anoint(election.leadership().candidates[0])
+        wait_until(lambda: term.lost)
+        assert election.leadership().term == term.term
+    assert not term.release()
+    assert successor.result(GUARD_S).release()
 
 
 def test_a_thread_learns_that_its_lock_is_gone(node: Cluster) -> None:

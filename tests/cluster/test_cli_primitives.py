@@ -279,10 +279,11 @@ def test_the_leader_runs_its_command_and_is_seen_by_others(run: Run, node: Node)
     assert run("election", "leader", "e") == (3, "", "")
 
 
-def test_ending_a_leadership_stops_the_command_with_code_8(run: Run, node: Node) -> None:
+def test_ending_a_leadership_stops_the_command_before_it_passes_on(run: Run, node: Node) -> None:
+    script = "trap 'echo stopping; read line; exit' TERM; echo up; sleep 180 & wait"
     with subprocess.Popen(
-        [*COMMAND, "election", "run", "ended", "--", "sh", "-c", "echo up; sleep 180"],
-        stdin=subprocess.DEVNULL,
+        [*COMMAND, "election", "run", "ended", "--grace", "60", "--", "sh", "-c", script],
+        stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,
@@ -297,7 +298,10 @@ def test_ending_a_leadership_stops_the_command_with_code_8(run: Run, node: Node)
                 return await client.election("ended").evict(candidate)
 
         assert trio.run(evict)
-        _, errors = leader.communicate(timeout=GUARD_S)
+        assert leader.stdout.readline() == "stopping\n"
+        assert json.loads(run("election", "leader", "ended", "-w", "json")[1])["candidate"] == candidate
+        _, errors = leader.communicate("\n", timeout=GUARD_S)
+    assert run("election", "leader", "ended")[0] == 3
     assert leader.returncode == 8
     last = errors.splitlines()[-1]
     assert last == "quorate: lost the leadership of ended while the command ran; it was stopped"

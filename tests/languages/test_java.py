@@ -25,6 +25,7 @@ SCENARIOS = ROOT / "tests/languages/java/Scenarios.java"
 LONG_SCENARIOS = (
     "bulk",
     "cancels",
+    "deposals",
     "attempts",
     "namespaces",
     "interrupts",

@@ -247,11 +247,14 @@ def test_a_step_of_two_kinds_is_refused_and_not_cut_to_one(api):
     assert "has put and get" in results(batch, 1)[0].error.message
 
 
-def test_a_deposed_leader_hears_it_without_a_ping(api, python):
+def test_a_deposed_leader_hears_it_without_a_ping_and_leads_until_its_release(api, python):
     term = api.call("Election.Stand", "e")
     assert python.election("e").evict(term.id)
     promise = next(api.pings)
     assert (promise.held, promise.held_until) == ([term.held], [0])
+    assert python.election("e").leadership().term == term.token
+    assert not api.call("Term.Release", {"held": term.held})
+    assert python.election("e").leader() is None
 
 
 def test_a_task_that_no_ping_names_returns_to_its_queue_and_a_named_one_stays(api, python):

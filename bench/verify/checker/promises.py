@@ -63,8 +63,7 @@ def check_promises(calls: Sequence[Call]) -> Iterator[Finding]:
             objects.setdefault((call.kind, call.name), []).append(call)
     for (kind, name), object_calls in objects.items():
         promise_count = sum(call.op == "expire" and "until_us" in call.extra for call in object_calls)
-        # Skip elections in which a leader can be deposed, because that voids the time promised to it.
-        if promise_count and not any(call.op in ("anoint", "demote", "evict") for call in object_calls):
+        if promise_count:
             yield _judge(Finding(f"{kind} {name}", promise_count), object_calls)
 
 

@@ -20,6 +20,7 @@ class TrioRuntime:
     process, because they share its monotonic clock. If ``has_limits`` is false, timeouts are ignored."""
 
     has_blocks = True
+    is_upgrading = False
 
     def __init__(self, random: Random, *, has_limits: bool = True) -> None:
         self.random: Final = random

@@ -18,6 +18,8 @@ class Runtime(Protocol):
 
     has_blocks: bool
     """Whether the runtime supports ``async with grant:`` blocks. Such blocks need an event loop."""
+    is_upgrading: bool
+    """Whether the cluster may still run at the previous release's feature level."""
 
     @property
     def random(self) -> Random:

@@ -7,6 +7,8 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
+import anyio
+
 from quorate.bench.verify.workloads.histories import attempt
 from quorate.bench.verify.workloads.recording import RecordingClient
 from quorate.bench.verify.workloads.runtime import Runtime
@@ -142,7 +144,9 @@ async def _exercise_read_write_lock(turn: _Turn, lock: Any) -> None:
 async def _exercise_election(turn: _Turn, election: Any) -> None:
     async def reorder_candidates(turn: _Turn, election: Any) -> None:
         await turn.runtime.sleep_ms(20)
-        for op in turn.random.sample(("anoint", "promote", "demote", "evict"), 3):
+        ops = turn.random.sample(("anoint", "promote", "demote", "evict"), 3)
+        # The previous release replaces a deposed leader at once, which the model rejects.
+        for op in ("promote",) if turn.runtime.is_upgrading else ops:
             leadership = await turn.call(election, "leadership")
             if leadership.leader is not None:
                 await turn.call(election, op, turn.random.choice((leadership.leader, *leadership.candidates)))
@@ -156,8 +160,11 @@ async def _campaign(turn: _Turn, election: Any) -> None:
 
     async def attend() -> bool:
         async with term:
-            await turn.runtime.sleep_ms(60)
-            await turn.release(term)
+            try:
+                await turn.runtime.sleep_ms(60)
+            finally:
+                with anyio.CancelScope(shield=True):  # The block's own release would not be recorded.
+                    await turn.release(term)
         return True
 
     if term is not None and turn.runtime.has_blocks:

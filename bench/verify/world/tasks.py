@@ -124,7 +124,8 @@ class SimRuntime:
 
     has_blocks = False
 
-    def __init__(self, heap: Heap, random: Random, process: Process) -> None:
+    def __init__(self, heap: Heap, random: Random, process: Process, *, is_upgrading: bool = False) -> None:
+        self.is_upgrading = is_upgrading
         self._heap = heap
         self._process = process
         self.random = random

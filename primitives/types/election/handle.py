@@ -3,22 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, suppress
+from contextvars import Context
 from dataclasses import dataclass
 from functools import partial
 from types import TracebackType
-from typing import Any, Final, Generic, Self
+from typing import Any, Final, Generic
 
+import anyio
 from typing_extensions import TypeForm
 
-from quorate.primitives.errors import Code, QuorateError, Retry, SessionLost, TooLarge
-from quorate.primitives.handles.blocks import BackgroundTask
+from quorate.primitives.errors import ClientClosed, Code, QuorateError, Retry, SessionLost, TooLarge
+from quorate.primitives.handles.blocks import BackgroundTask, BlockScope
 from quorate.primitives.handles.gathering import refuse_in_transaction
 from quorate.primitives.handles.handle import (
     LINEARIZABLE,
     ClientPort,
     InterruptProtected,
     Lease,
+    LeaseState,
     ReadLevel,
     check_revision,
 )
@@ -46,6 +49,9 @@ from quorate.primitives.wire.pages import decode_page
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import Answer
 from quorate.primitives.wire.together import format_name
+
+_RETRY_S: Final = 1.0
+"""The pause before a leader asks again to be told of its deposal, after the request has failed."""
 
 
 class Deposed(QuorateError):
@@ -100,23 +106,43 @@ class Term(Fence):
     ``async with term:`` runs a block and then resigns. If the lease is lost, the block is cancelled and
     SessionLost is raised. If another client deposes this leader, the block is cancelled and Deposed is
     raised. A term can be entered once.
+
+    A deposed leader's term counts as lost. The next candidate leads once this leader has released the term,
+    or when the time that ``remaining()`` last promised is over.
     """
 
     WHAT = "the leadership of"
 
-    __slots__ = ("_depose_watcher", "id")
+    __slots__ = ("_depose_watcher", "_is_deposed", "id")
 
     def __init__(self, port: ClientPort, ref: Reference, token: int, lease: Lease, id: int) -> None:
         super().__init__(port, ref, token, lease)
-        self._depose_watcher: Final = BackgroundTask(self._watch_for_deposal)
+        self._is_deposed = False
+        self._depose_watcher: BackgroundTask | None = None
         self.id: Final = id
         """The id of the candidacy; see :class:`Candidate`."""
+        self._start_watcher()
 
     @property
     def term(self) -> int:
         """The fencing token, higher than those of all earlier leaders. Send it along with the leader's
         requests, and have their receivers reject lower tokens."""
         return self.token
+
+    @property
+    def state(self) -> str:
+        """The state of the term's lease, or ``lost`` if the leader was deposed.
+
+        :meta private:
+        """
+        return LeaseState.LOST if self._is_deposed else super().state
+
+    def remaining(self) -> float:
+        """Returns the seconds left of the term's lease, or 0 if the leader was deposed.
+
+        :meta private:
+        """
+        return 0.0 if self._is_deposed else super().remaining()
 
     async def resign(self) -> bool:
         """Ends the leadership; the same as :meth:`release`."""
@@ -128,11 +154,19 @@ class Term(Fence):
     async def _send_release(self) -> Answer:
         return await self._port.command(self._ref, Op.RESIGN, [self.token], carry_on=True)
 
-    async def __aenter__(self) -> Self:
-        """Starts to guard the block. Returns itself."""
-        await super().__aenter__()
-        self._depose_watcher.start()
-        return self
+    def _undo_release(self) -> None:
+        super()._undo_release()
+        self._start_watcher()
+
+    def _release_lease(self) -> None:
+        super()._release_lease()
+        if self._depose_watcher is not None:
+            self._depose_watcher.cancel()
+
+    def _begin_block(self, scope: BlockScope) -> None:
+        super()._begin_block(scope)
+        if self._is_deposed:
+            self._cancel_block(self._deposal_error())
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
@@ -142,23 +176,52 @@ class Term(Fence):
         try:
             return await super().__aexit__(kind, error, trace)
         finally:
-            await self._depose_watcher.stop()
+            if self._depose_watcher is not None and self.is_done:
+                await self._depose_watcher.wait()
 
     def _deletion_error(self) -> QuorateError:
         return Deposed(f"the leadership of {format_name(self._ref.name)} is over: the election was deleted")
 
+    def _deposal_error(self) -> QuorateError:
+        return Deposed(f"the leadership of {format_name(self._ref.name)} was ended by another client")
+
+    def _start_watcher(self) -> None:
+        if self._depose_watcher is None and self._port._has_event_loop():
+            self._depose_watcher = BackgroundTask(self._watch_for_deposal)
+            # The task outlives the call that won the term, so it must not inherit that call's context.
+            Context().run(self._depose_watcher.start)
+
     async def _watch_for_deposal(self) -> None:
-        """Cancels the block if another client ends the term."""
-        try:
-            await self._port.command(self._ref, Op.ATTEND, [self.token], deferred=True)
-        except SessionLost:
-            return  # The lease's own guard reports the lost session.
-        except Exception as error:
-            self._cancel_block(error)
-        else:
-            if not self._released:
-                text = f"the leadership of {format_name(self._ref.name)} was ended by another client"
-                self._cancel_block(Deposed(text))
+        """Marks the term as lost if another client deposes this leader, and cancels its block. Resigns when
+        the promised time is over, in case the program does not."""
+        if await self._wait_for_deposal():
+            self._is_deposed = True
+            self._cancel_block(self._deposal_error())
+            with anyio.CancelScope() as scope, self._lease.guard(scope):
+                await anyio.sleep(self._lease.remaining())
+            # If the lease is lost or the election is deleted, the client gives up the term by itself.
+            if not scope.cancel_called:
+                self._depose_watcher = None  # A release that fails starts another watcher.
+                with suppress(QuorateError):
+                    await self.release()
+                return
+        self._depose_watcher = None
+
+    async def _wait_for_deposal(self) -> bool:
+        """Returns True when this leader is deposed, or False if the term is released or lost first."""
+        while not self._released and self._lease.state != LeaseState.LOST:
+            try:
+                await self._port.command(self._ref, Op.ATTEND, [self.token], deferred=True)
+            except SessionLost, ClientClosed:
+                break  # The lease's own guard reports the lost session.
+            except Exception as error:
+                if self._guard is not None:
+                    self._cancel_block(error)
+                    break
+                await anyio.sleep(_RETRY_S)
+            else:
+                return not self._released
+        return False
 
 
 class _Campaign(InterruptProtected):
@@ -352,8 +415,11 @@ class Election(WatchedHandle, Generic[V]):
         return self._watch(position=position, progress=progress, buffer_bytes=buffer_bytes)
 
     async def anoint(self, candidate: Candidate | int) -> bool:
-        """Makes a candidate the leader at once, and deposes the current leader. Returns False if the
-        candidate has left the election, as :meth:`promote`, :meth:`demote` and :meth:`evict` do."""
+        """Makes a candidate the next to lead, and deposes the current leader. Returns False if the candidate
+        has left the election or is deposed, as :meth:`promote`, :meth:`demote` and :meth:`evict` do.
+
+        The call does not wait for the change. The deposed leader is told, and stays the leader until it has
+        released its term, or for at most its session timeout."""
         return await self._send_for_candidate(Op.ANOINT, candidate)
 
     async def promote(self, candidate: Candidate | int) -> bool:
@@ -362,12 +428,12 @@ class Election(WatchedHandle, Generic[V]):
 
     async def demote(self, candidate: Candidate | int) -> bool:
         """Moves a candidate to the end of the queue of candidates. If the candidate is the leader, it is
-        deposed."""
+        deposed, as by :meth:`anoint`."""
         return await self._send_for_candidate(Op.DEMOTE, candidate)
 
     async def evict(self, candidate: Candidate | int) -> bool:
         """Removes a candidate from the election. Its campaign raises Deposed. If the candidate is the leader,
-        it is deposed."""
+        it is deposed, as by :meth:`anoint`."""
         return await self._send_for_candidate(Op.EVICT, candidate)
 
     async def _send_for_candidate(self, op: int, candidate: Candidate | int) -> bool:

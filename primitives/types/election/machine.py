@@ -6,8 +6,11 @@ its leadership at once. Candidates wait in a queue (see ``line.py``), ordered by
 DEMOTE change. A candidate's id is the revision at which it began to campaign.
 
 The command that ends a term makes the first candidate with a living session the leader. If it has to skip
-many candidates of ended sessions, a timer continues the search. A leader learns that it was deposed from the
-deferred reply to ATTEND.
+many candidates of ended sessions, a timer continues the search.
+
+ANOINT, DEMOTE and EVICT depose a leader, but do not end its term: the leader relies on the time that its
+lease has promised. The deferred reply to ATTEND tells it, and its RESIGN or the end of its session ends the
+term.
 """
 
 from __future__ import annotations
@@ -17,6 +20,7 @@ from collections.abc import Callable, Iterator
 from typing import Any, Final, NamedTuple
 
 from quorate.primitives.errors import Code, InvariantViolation
+from quorate.primitives.levels import LEVEL_OF_HANDOVERS
 from quorate.primitives.replicated.arguments import BAD_ARGS, BAD_VALUE, CONDITION, PENDING, TOO_LARGE, bad_op
 from quorate.primitives.replicated.line import SLICE_WAITERS, WAITERS_MAX, WaitQueue, WaitQueueEntry
 from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
@@ -65,6 +69,8 @@ _IDS: Final = 1
 _CANDIDATES: Final = WaitQueue(2)
 """The queue of waiting candidates, ordered by rank, with their ids and data."""
 
+_DEPOSED: Final = b"d"
+"""Replaces the waiter id of the leader's ATTEND from the leader's deposal until the end of its term."""
 _RANK_MIDDLE: Final = 1 << 63
 _STATE: Final = struct.Struct(">QQQQQI")
 LED_HEAD: Final = struct.Struct(">QQQ")
@@ -82,7 +88,7 @@ _OVERLOADED: Final[Result] = (Code.OVERLOADED, b"too many stand in this election
 
 class _State(NamedTuple):
     """An election's state, as stored in ``_STATE_TABLE``. If the leader has a pending ATTEND command, its
-    waiter id (``attends``) follows the fixed fields."""
+    waiter id (``attends``) follows the fixed fields. A deposed leader has ``_DEPOSED`` there."""
 
     session: int = 0
     """The leader's session, or 0 if there is no leader."""
@@ -135,10 +141,20 @@ def _install_leader(ctx: Context, state: _State, session: int, id_and_data: byte
     return U64.pack(term) + id_and_data[: U64.size]
 
 
-def _depose(ctx: Context, state: _State) -> _State:
+def _is_attending(state: _State) -> bool:
+    """Whether the leader has a pending ATTEND command."""
+    return state.attends not in (b"", _DEPOSED)
+
+
+def _leads(view: View, state: _State, candidate_id: int) -> bool:
+    """Whether the candidate is the leader, and has not been deposed."""
+    return _has_leader(view, state) and state.id == candidate_id and state.attends != _DEPOSED
+
+
+def _end_term(ctx: Context, state: _State) -> _State:
     """Ends the current term. Answers the leader's pending ATTEND command, which notifies the leader, and
     releases the hold of the leader's session."""
-    if state.attends:
+    if _is_attending(state):
         ctx.answer(state.attends, OK)
     ctx.unhold(state.session)
     return state._replace(session=0, attends=b"")
@@ -190,13 +206,24 @@ def _campaign(ctx: Context, body: bytes) -> Result:
 def _resign(ctx: Context, state: _State, session: int, term: int) -> Result:
     if state.session != session or state.term != term:
         return CONDITION
-    _elect(ctx, _depose(ctx, state))
+    _elect(ctx, _end_term(ctx, state))
+    return OK
+
+
+def _depose(ctx: Context, state: _State) -> Result:
+    """Tells the leader to resign."""
+    if ctx.level < LEVEL_OF_HANDOVERS:
+        return _resign(ctx, state, state.session, state.term)
+    if _is_attending(state):
+        ctx.answer(state.attends, OK)
+    _save(ctx, state._replace(attends=_DEPOSED))
     return OK
 
 
 def _check(ctx: Context, term: int) -> Result:
     state = _load_state(ctx)
-    return OK if state.session == ctx.session and state.term == term else CONDITION
+    is_held = state.session == ctx.session and state.term == term and state.attends != _DEPOSED
+    return OK if is_held else CONDITION
 
 
 def _attend(ctx: Context, term: int) -> Result:
@@ -204,7 +231,7 @@ def _attend(ctx: Context, term: int) -> Result:
     if state.session != ctx.session or state.term != term or not ctx.begin_holder_change():
         return OK
     if state.attends:
-        return BAD_ARGS
+        return OK if state.attends == _DEPOSED else BAD_ARGS
     _save(ctx, state._replace(attends=ctx.defer()))
     return PENDING
 
@@ -217,13 +244,16 @@ def _find_candidate(ctx: Context, candidate_id: int) -> WaitQueueEntry | None:
 
 
 def _anoint(ctx: Context, state: _State, candidate_id: int) -> Result:
-    if _has_leader(ctx, state) and state.id == candidate_id:
+    if _leads(ctx, state, candidate_id):
         return OK
     entry = _find_candidate(ctx, candidate_id)
     if entry is None or not ctx.begin_holder_change():
         return CONDITION
+    if ctx.level >= LEVEL_OF_HANDOVERS and _has_leader(ctx, state):
+        _promote(ctx, state, candidate_id)
+        return _depose(ctx, _load_state(ctx))
     if state.session:
-        state = _depose(ctx, state)
+        state = _end_term(ctx, state)
     _remove_candidate(ctx, entry)
     state = state._replace(waiting=state.waiting - 1)
     ctx.answer(entry.waiter, (Code.OK, _install_leader(ctx, state, entry.session, entry.load)))
@@ -231,7 +261,7 @@ def _anoint(ctx: Context, state: _State, candidate_id: int) -> Result:
 
 
 def _promote(ctx: Context, state: _State, candidate_id: int) -> Result:
-    if _has_leader(ctx, state) and state.id == candidate_id:
+    if _leads(ctx, state, candidate_id):
         return OK
     entry = _find_candidate(ctx, candidate_id)
     if entry is None:
@@ -243,8 +273,8 @@ def _promote(ctx: Context, state: _State, candidate_id: int) -> Result:
 
 
 def _demote(ctx: Context, state: _State, candidate_id: int) -> Result:
-    if _has_leader(ctx, state) and state.id == candidate_id:
-        return _resign(ctx, state, state.session, state.term)
+    if _leads(ctx, state, candidate_id):
+        return _depose(ctx, state)
     entry = _find_candidate(ctx, candidate_id)
     if entry is None:
         return CONDITION
@@ -256,8 +286,8 @@ def _demote(ctx: Context, state: _State, candidate_id: int) -> Result:
 
 
 def _evict(ctx: Context, state: _State, candidate_id: int) -> Result:
-    if _has_leader(ctx, state) and state.id == candidate_id:
-        return _resign(ctx, state, state.session, state.term)
+    if _leads(ctx, state, candidate_id):
+        return _depose(ctx, state)
     entry = _find_candidate(ctx, candidate_id)
     if entry is None:
         return CONDITION
@@ -304,13 +334,13 @@ class ElectionMachine(Machine):
                 deferred=True,
                 by_holder=True,
                 space=Space.NEEDED,
-                answer="OK when this term of this session is over",
+                answer="OK when this term of this session is over, or its leader is deposed",
             ),
             Op.ANOINT: Operation(
                 "ANOINT",
                 _CANDIDATE_ID,
                 space=Space.NEEDED,
-                doc="This candidate leads at once",
+                doc="This candidate is the next to lead, and the leader is deposed",
                 answer="CONDITION: no such candidate",
             ),
             Op.PROMOTE: Operation(
@@ -324,14 +354,14 @@ class ElectionMachine(Machine):
                 "DEMOTE",
                 _CANDIDATE_ID,
                 space=Space.NEEDED,
-                doc="This candidate is the last to lead; if it leads, its term ends",
+                doc="This candidate is the last to lead; if it leads, it is deposed",
                 answer="CONDITION: no such candidate",
             ),
             Op.EVICT: Operation(
                 "EVICT",
                 _CANDIDATE_ID,
                 space=Space.FREES,
-                doc="Removes the candidate; if it leads, its term ends",
+                doc="Removes the candidate; if it leads, it is deposed",
                 answer="CONDITION: no such candidate",
             ),
             Op.CHECK: CHECK,
@@ -351,7 +381,8 @@ class ElectionMachine(Machine):
         },
         once=(Op.CAMPAIGN, Op.RESIGN, Op.ATTEND, Op.ANOINT, Op.PROMOTE, Op.DEMOTE, Op.EVICT),
         doc="""
-        Terms are fencing tokens, like a lock's.
+        Terms are fencing tokens, like a lock's. A deposed leader fails CHECK, but its term lasts until it
+        sends RESIGN or its session ends. Below feature level 17, its term ends at once.
 
         **Events** have no key.
 
@@ -415,7 +446,7 @@ class ElectionMachine(Machine):
         """Notifies the leader that its term is over, because the election is being deleted. The next term
         begins only after that leader has resigned."""
         state = _load_state(ctx)
-        if state.attends:
+        if _is_attending(state):
             ctx.answer(state.attends, OK)
             _save(ctx, state._replace(attends=b""))
 

@@ -80,6 +80,17 @@ func TestLargeCallsAreDividedOrRefused(t *testing.T) {
 	is(t, errorOf(m.Put(ctx, 0, "", WithReverse())), ErrInvalidArgument)
 }
 
+func TestADeposedLeaderIsToldAndLeadsUntilItsRelease(t *testing.T) {
+	ctx, c := connect(t, Config{})
+	election := ElectionOf[string](c, "deposed")
+	term := must(election.Stand(ctx))
+	same(t, must(election.Evict(ctx, term.ID)), true)
+	<-term.Context().Done()
+	same(t, must(election.Leadership(ctx)).Term, term.Token)
+	same(t, must(term.Release()), false)
+	same(t, must(election.Leadership(ctx)).Term, 0)
+}
+
 func TestCancelledTakesLoseNothing(t *testing.T) {
 	ctx, c := connect(t, Config{})
 	queue, taken := QueueOf[int](c, "takes"), int64(0)

@@ -2012,8 +2012,11 @@ func (h ElectionSteps[V]) Anoint(candidate int64) *Step[bool] {
 	return s
 }
 
-// Anoint makes a candidate the leader at once, and deposes the current leader. Returns false if the candidate
-// has left the election, as Promote, Demote and Evict do.
+// Anoint makes a candidate the next to lead, and deposes the current leader. Returns false if the candidate
+// has left the election or is deposed, as Promote, Demote and Evict do.
+//
+// The call does not wait for the change. The deposed leader is told, and stays the leader until it has
+// released its term, or for at most its session timeout.
 func (h Election[V]) Anoint(ctx context.Context, candidate int64) (bool, error) {
 	return h.Step().Anoint(candidate).run(ctx)
 }
@@ -2042,7 +2045,7 @@ func (h ElectionSteps[V]) Demote(candidate int64) *Step[bool] {
 }
 
 // Demote moves a candidate to the end of the queue of candidates. If the candidate is the leader, it is
-// deposed.
+// deposed, as by Anoint.
 func (h Election[V]) Demote(ctx context.Context, candidate int64) (bool, error) {
 	return h.Step().Demote(candidate).run(ctx)
 }
@@ -2057,7 +2060,7 @@ func (h ElectionSteps[V]) Evict(candidate int64) *Step[bool] {
 }
 
 // Evict removes a candidate from the election. Its campaign fails with [ErrDeposed]. If the candidate is the
-// leader, it is deposed.
+// leader, it is deposed, as by Anoint.
 func (h Election[V]) Evict(ctx context.Context, candidate int64) (bool, error) {
 	return h.Step().Evict(candidate).run(ctx)
 }

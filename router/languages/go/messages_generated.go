@@ -579,6 +579,9 @@ func getQueueEvent[V any](m field, it *QueueEvent[V]) {
 }
 
 // Term: this client's term as the leader. It lasts until the client resigns, loses its lease or is deposed.
+//
+// A deposed leader's term counts as lost. The next candidate leads once this leader has released the term, or
+// when the time that remaining last promised is over.
 type Term struct {
 	Lease
 

@@ -178,6 +178,15 @@ public class Scenarios {
         return lost;
     }
 
+    static void deposals() {
+        var election = client.election("deposed", String.class);
+        var term = election.stand();
+        assert election.evict(term.id());
+        loss(term).join();
+        assert election.leadership().term() == term.token();
+        assert !term.release() && election.leader().isEmpty();
+    }
+
     static void bulk() {
         var numbers = LongStream.range(0, 17_000).boxed().toList();
         assert client.set("many", Long.class).addAll(numbers) == numbers.size();

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from quorate.primitives.errors import Code
+from quorate.primitives.levels import LEVEL_OF_HANDOVERS
 from quorate.primitives.replicated.line import SLICE_WAITERS
 from quorate.primitives.types.election import machine as candidates
 from quorate.primitives.types.election.machine import (
@@ -154,7 +155,34 @@ def test_an_election_without_live_candidates_emits_one_vacant_event(one: OneElec
     assert one.holdings() == 0
 
 
-def test_anointing_a_candidate_deposes_the_leader(one: OneElection) -> None:
+@pytest.mark.parametrize("op", [Op.ANOINT, Op.DEMOTE, Op.EVICT])
+@pytest.mark.parametrize("end", ["resigns", "expires", "withdraws"])
+def test_a_deposed_leader_is_told_and_leads_until_its_term_ends(one: OneElection, op: int, end: str) -> None:
+    one.group.entry_level = LEVEL_OF_HANDOVERS
+    a, b, c = one.sessions(3)
+    campaign, *_ = [one.stand(session) for session in (a, b, c)]
+    term, leader = one.term(a, campaign), int.from_bytes(a.answers[one.slot, campaign].result[8:], "big")
+    attending = one.send(a, Op.ATTEND, term)
+    assert one.do(b, op, one.id(c) if op == Op.ANOINT else leader).code == Code.OK
+    assert a.answers[one.slot, attending].code == one.do(a, Op.ATTEND, term).code == Code.OK
+    assert one.do(a, Op.CHECK, term).code == Code.CONDITION
+    for again in (Op.ANOINT, Op.PROMOTE, Op.DEMOTE, Op.EVICT):
+        assert one.do(b, again, leader).code == Code.CONDITION
+    one.group.settle()
+    assert one.leader() == (a.number, term)
+    if end == "resigns":
+        assert one.do(a, Op.RESIGN, term).code == Code.OK
+    elif end == "expires":
+        a.expire()
+    else:
+        a.withdraw(one.slot, campaign)
+    one.group.settle()
+    successor = c if op == Op.ANOINT else b
+    assert one.leaders() == [a.number, successor.number]
+    assert one.do(successor, Op.CHECK, (one.leader() or ())[1]).code == Code.OK
+
+
+def test_at_level_16_anointing_a_candidate_replaces_the_leader_at_once(one: OneElection) -> None:
     a, b, c = one.sessions(3)
     places = [one.stand(session) for session in (a, b, c)]
     term = one.term(a, places[0])

@@ -466,6 +466,7 @@ async def prepared(shop: Shop, kind: str) -> Any:
     if kind in ("Election", "Term", "Group", "Membership"):
         handle = shop.election("p") if kind in ("Election", "Term") else shop.group("p")
         held = await (handle.stand() if kind in ("Election", "Term") else handle.join("a"))
+        await wait_all_tasks_blocked()  # A term sends ATTEND in the background.
         return handle if kind in ("Election", "Group") else held
     if kind == "Registration":
         async with shop.group("p").register("a") as registration:

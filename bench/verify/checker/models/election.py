@@ -8,8 +8,8 @@ The following operations select the staged model: ``leadership()``; ``anoint(c)`
 ``demote(c)`` and ``evict(c)``, where ``c`` is an object with ``data``; ``attend(term)`` → true, or null if
 the leader was deposed. ``attend`` stands for a block of code that runs during the term. That model also
 supports ``campaign(data)`` → term, or null if it was evicted, ``resign`` and ``expire``. Candidates must have
-different data. An ``attend`` block need not notice that its leader was deposed. With ``anoint``, ``demote``
-or ``evict``, the times promised by ``remaining()`` are not checked.
+different data. An ``attend`` block need not notice that its leader was deposed. A deposed leader leads until
+its ``resign`` or ``expire``, which holds from feature level 17 on.
 """
 
 from __future__ import annotations

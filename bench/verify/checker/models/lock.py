@@ -181,9 +181,10 @@ def _holder_query_step(token: int | None) -> Step:
 
 class WaitQueueModel(StagedModel):
     """A model of a lock's holder and its queue of waiting calls. The holder and each waiter are stored as
-    [token, data]. Each candidate in an election must have different data."""
+    [token, data]. Each candidate in an election must have different data. A deposed leader stays the holder
+    until it resigns or its lease expires."""
 
-    EMPTY: ClassVar = {"holder": None, "line": [], "last": 0}
+    EMPTY: ClassVar = {"holder": None, "line": [], "last": 0, "is_deposed": False}
     WAITS = ("acquire", "campaign")
     HOLDS = (*WAITS, "attend")
 
@@ -196,9 +197,10 @@ class WaitQueueModel(StagedModel):
                 state.line.append(waiter)
                 return ANY
             case "release" | "resign" | "expire", [token]:
-                return self._end_grant(state, token)
+                was_deposed, has_ended = state.is_deposed, self._end_grant(state, token)
+                return ANY if was_deposed and has_ended else has_ended  # The leader may not know yet.
             case "attend", [token]:
-                return True if state.holder and state.holder[0] == token else ANY
+                return True if state.holder and state.holder[0] == token and not state.is_deposed else ANY
             case "holder", _:
                 return state.holder and {"token": expected_token(state.holder[0])}
             case "waiting", _:
@@ -231,20 +233,24 @@ class WaitQueueModel(StagedModel):
     def _end_grant(self, state: SimpleNamespace, token: int) -> bool:
         if state.holder is None or state.holder[0] != token:
             return False
-        state.holder = None
+        state.holder, state.is_deposed = None, False
         return True
 
     def _move_candidate(self, state: SimpleNamespace, op: str, data: Any) -> bool:
         if state.holder and state.holder[1] == data:
-            return op in ("anoint", "promote") or self._end_grant(state, state.holder[0])
+            if state.is_deposed:
+                return False
+            state.is_deposed = op in ("demote", "evict")
+            return True
         candidate = next((one for one in state.line if one[1] == data), None)
         if candidate is None:
             return False
         state.line.remove(candidate)
-        if op == "anoint":
+        if op == "anoint" and state.holder is None:
             state.holder = candidate
         elif op != "evict":
-            state.line.insert(0 if op == "promote" else len(state.line), candidate)
+            state.line.insert(len(state.line) if op == "demote" else 0, candidate)
+            state.is_deposed = state.is_deposed or op == "anoint"
         return True
 
 

@@ -23,7 +23,7 @@ DEAD, DEAD_A = [*TAKEN, ("fail", 1, 5, None, True)], {"id": 1, "value": "a", "pr
 STATS = {"ready": 1, "delayed": 0, "assigned": 0, "dead": 1, "submitted": 2, "completed": 0}
 EXPIRY = ("expire", 5, UNKNOWN)
 JOIN, MEMBER = ("try_join", "a", 0, 60, 5), {"id": "a", "metadata": 1, "token": 5, "is_lost": False}
-B, C = {"data": "b"}, {"data": "c"}
+A, B, C = {"data": "a"}, {"data": "b"}, {"data": "c"}
 
 
 def _led(leader: str, term: int, line: str) -> dict[str, Any]:
@@ -88,7 +88,16 @@ LINE = [
         ("lock", [("acquire", 5), ("waiting", 0), EXPIRY], ("acquire",), 6, 4),
         ("election", [*LINE, ("promote", C, True)], ("leadership",), _led("a", 5, "cb"), _led("a", 5, "bc")),
         ("election", [*LINE, ("demote", B, True)], ("leadership",), _led("a", 5, "cb"), _led("a", 5, "bc")),
-        ("election", [*LINE, ("anoint", C, True)], ("leadership",), _led("c", 6, "b"), _led("b", 6, "c")),
+        ("election", [*LINE, ("anoint", C, True)], ("leadership",), _led("a", 5, "cb"), _led("c", 6, "b")),
+        ("election", [*LINE, ("evict", A, True)], ("leadership",), _led("a", 5, "bc"), _led("b", 6, "c")),
+        ("election", [*LINE, ("demote", A, True)], ("anoint", A), False, True),
+        (
+            "election",
+            [*LINE, ("anoint", C, True), ("resign", 5, False)],
+            ("leadership",),
+            _led("c", 6, "b"),
+            _led("a", 5, "cb"),
+        ),
         ("election", [*LINE, ("evict", B, True)], ("evict", B), False, True),
         ("election", LINE, ("attend", 5), True, None),
         ("barrier", [("wait", UNKNOWN), ("wait", 1)], ("wait",), UNKNOWN, 0),

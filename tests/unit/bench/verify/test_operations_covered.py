@@ -21,6 +21,8 @@ from quorate.bench.verify.workloads.workload import Workload
 from quorate.primitives import registry
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.host.requests import OPERATIONS
+from quorate.primitives.levels import LEVEL
+from quorate.primitives.types.election.machine import Op as ElectionOp
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
 
@@ -65,6 +67,7 @@ _RECORDED_AS: Final[ContextVar[str | None]] = ContextVar("recorded_as", default=
 
 class _Runtime:
     has_blocks = True
+    is_upgrading = False
 
     def __init__(self, seed: int) -> None:
         self.random = Random(seed)
@@ -113,13 +116,15 @@ class _Port(LocalPort):
     def _note(self, ref: Reference, is_query: bool, op: int) -> None:
         kind = KIND_BY_TYPE[registry.names_by_number()[ref.type]].name
         is_key_lock = kind in ("map", "sorted_map") and _RECORDED_AS.get() == "lock"
-        if _RECORDED_AS.get() == kind or is_key_lock:
+        is_attend = kind == "election" and op == ElectionOp.ATTEND  # A term's own task sends it.
+        if _RECORDED_AS.get() == kind or is_key_lock or is_attend:
             self._sent.add((ref.type, is_query, op))
 
 
 async def _run(workload: Workload, sent: set[tuple[int, bool, int]]) -> None:
     lines: list[str] = []
     group, recorder = Group(), Recorder(lines.append, lambda: round(trio.current_time() * 1e6))
+    group.entry_level = LEVEL
 
     async def caller(number: int) -> None:
         client = _Client("default", _Port(group, sent), recorder, f"c{number}", [workload.name])

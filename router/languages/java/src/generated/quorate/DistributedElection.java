@@ -82,9 +82,12 @@ public final class DistributedElection<V> {
     }
 
     /**
-     * Makes a candidate the leader at once, and deposes the current leader. Returns false if the
-     * candidate has left the election, as <code>promote</code>, <code>demote</code> and
+     * Makes a candidate the next to lead, and deposes the current leader. Returns false if the candidate
+     * has left the election or is deposed, as <code>promote</code>, <code>demote</code> and
      * <code>evict</code> do.
+     *
+     * <p>The call does not wait for the change. The deposed leader is told, and stays the leader until it
+     * has released its term, or for at most its session timeout.
      *
      * @param options <code>timeout</code>
      */
@@ -103,7 +106,7 @@ public final class DistributedElection<V> {
 
     /**
      * Moves a candidate to the end of the queue of candidates. If the candidate is the leader, it is
-     * deposed.
+     * deposed, as by <code>anoint</code>.
      *
      * @param options <code>timeout</code>
      */
@@ -113,7 +116,7 @@ public final class DistributedElection<V> {
 
     /**
      * Removes a candidate from the election. Its campaign fails with DeposedException. If the candidate
-     * is the leader, it is deposed.
+     * is the leader, it is deposed, as by <code>anoint</code>.
      *
      * @param options <code>timeout</code>
      */
@@ -198,9 +201,12 @@ public final class DistributedElection<V> {
         }
 
         /**
-         * Makes a candidate the leader at once, and deposes the current leader. Returns false if the
-         * candidate has left the election, as <code>promote</code>, <code>demote</code> and
+         * Makes a candidate the next to lead, and deposes the current leader. Returns false if the candidate
+         * has left the election or is deposed, as <code>promote</code>, <code>demote</code> and
          * <code>evict</code> do.
+         *
+         * <p>The call does not wait for the change. The deposed leader is told, and stays the leader until it
+         * has released its term, or for at most its session timeout.
          *
          * @param options <code>timeout</code>
          */
@@ -219,7 +225,7 @@ public final class DistributedElection<V> {
 
         /**
          * Moves a candidate to the end of the queue of candidates. If the candidate is the leader, it is
-         * deposed.
+         * deposed, as by <code>anoint</code>.
          *
          * @param options <code>timeout</code>
          */
@@ -229,7 +235,7 @@ public final class DistributedElection<V> {
 
         /**
          * Removes a candidate from the election. Its campaign fails with DeposedException. If the candidate
-         * is the leader, it is deposed.
+         * is the leader, it is deposed, as by <code>anoint</code>.
          *
          * @param options <code>timeout</code>
          */
@@ -326,9 +332,12 @@ public final class DistributedElection<V> {
         }
 
         /**
-         * Makes a candidate the leader at once, and deposes the current leader. Returns false if the
-         * candidate has left the election, as <code>promote</code>, <code>demote</code> and
+         * Makes a candidate the next to lead, and deposes the current leader. Returns false if the candidate
+         * has left the election or is deposed, as <code>promote</code>, <code>demote</code> and
          * <code>evict</code> do.
+         *
+         * <p>The call does not wait for the change. The deposed leader is told, and stays the leader until it
+         * has released its term, or for at most its session timeout.
          *
          * @param options <code>timeout</code>
          */
@@ -351,7 +360,7 @@ public final class DistributedElection<V> {
 
         /**
          * Moves a candidate to the end of the queue of candidates. If the candidate is the leader, it is
-         * deposed.
+         * deposed, as by <code>anoint</code>.
          *
          * @param options <code>timeout</code>
          */
@@ -363,7 +372,7 @@ public final class DistributedElection<V> {
 
         /**
          * Removes a candidate from the election. Its campaign fails with DeposedException. If the candidate
-         * is the leader, it is deposed.
+         * is the leader, it is deposed, as by <code>anoint</code>.
          *
          * @param options <code>timeout</code>
          */

@@ -6,6 +6,9 @@ import java.util.concurrent.CompletableFuture;
 
 /**
  * This client's term as the leader. It lasts until the client resigns, loses its lease or is deposed.
+ *
+ * <p>A deposed leader's term counts as lost. The next candidate leads once this leader has released
+ * the term, or when the time that <code>remaining()</code> last promised is over.
  */
 public final class Term extends Held {
     private final Fields fields;
