@@ -16,6 +16,7 @@ import pytest
 from quorate import blocking
 from quorate.bench.harness.nodes.cluster import NAMES, Cluster
 from quorate.shards.frontends.etcd.leaders import NO_LEADER
+from quorate.shards.frontends.etcd.watching.source import CUT_OFF
 from quorate.shards.frontends.etcd.wire.messages import encode
 from tests.helpers.etcd_client import EtcdClient
 from tests.helpers.ports import free_port
@@ -85,7 +86,9 @@ def begin(nodes: Nodes, replicas: int) -> str:
 
 
 @pytest.mark.parametrize("replicas", [3, 1], ids=["the former leader", "a node without a replica"])
-def test_a_node_that_is_cut_off_ends_only_what_requires_a_leader(nodes: Nodes, replicas: int) -> None:
+def test_a_node_that_is_cut_off_ends_its_watches_and_refuses_what_requires_a_leader(
+    nodes: Nodes, replicas: int
+) -> None:
     leader = begin(nodes, replicas)
     name = leader if replicas == 3 else next(one for one in NAMES if one != leader)
     wait_until(lambda: nodes.ask(name, "Status")["header"]["revision"] == 2)
@@ -95,6 +98,7 @@ def test_a_node_that_is_cut_off_ends_only_what_requires_a_leader(nodes: Nodes, r
     for process in others:
         process.send_signal(signal.SIGSTOP)
     assert line(strict)["error"]["message"] == NO_LEADER
+    assert line(patient)["error"]["message"] == CUT_OFF
     refused = nodes.send(name, "/v3/kv/put", {"key": KEY}, needs_leader=True).getresponse()
     assert json.load(refused)["message"] == NO_LEADER
     with EtcdClient(nodes.address(name), GUARD_S) as client:  # A put by gRPC takes a shorter way.
@@ -110,7 +114,9 @@ def test_a_node_that_is_cut_off_ends_only_what_requires_a_leader(nodes: Nodes, r
         process.send_signal(signal.SIGCONT)
     wait_until(lambda: nodes.status(name, "/health") == 200)
     nodes.ask(name, "Put", key=b"k", value=b"2")
-    assert line(patient)["result"]["events"][0]["kv"]["mod_revision"] == "3"
+    resumed = nodes.watch(name, needs_leader=False).getresponse()
+    assert line(resumed)["result"]["created"]
+    assert line(resumed)["result"]["events"][0]["kv"]["mod_revision"] == "3"
 
 
 def term_at(nodes: Nodes, name: str) -> int:
@@ -154,7 +160,9 @@ def test_status_is_never_behind_a_put_that_the_node_has_acknowledged(nodes: Node
             assert client.ask("Status")["header"]["revision"] == put["header"]["revision"]
 
 
-def test_a_node_that_starts_without_a_majority_serves_what_it_has_and_lets_watches_wait(nodes: Nodes) -> None:
+def test_a_node_that_starts_without_a_majority_serves_what_it_has_and_sends_watches_away(
+    nodes: Nodes,
+) -> None:
     begin(nodes, 3)
     wait_until(lambda: nodes.ask("n1", "Status")["header"]["revision"] == 2)
     # A node stores its state a moment after a change, or before it hashes it. Only a leader commits the rest.
@@ -171,9 +179,11 @@ def test_a_node_that_starts_without_a_majority_serves_what_it_has_and_lets_watch
     read = nodes.ask("n1", "Txn", success=[{"request_range": {"key": b"k", "serializable": True}}])
     assert read["responses"][0]["response_range"]["kvs"][0]["value"] == b"1"
     assert json.load(nodes.send("n1", "/v3/maintenance/hashkv", {"revision": 2}).getresponse())["hash"]
+    assert json.loads(patient.getresponse().readlines()[-1])["error"]["message"] == CUT_OFF
     nodes.serve("n2", "n3")
     nodes.wait_until_ready(*NAMES)
     nodes.ask("n2", "Put", key=b"k", value=b"2")
-    answer = patient.getresponse()
+    wait_until(lambda: nodes.ask("n1", "Status")["header"]["revision"] == 3)
+    answer = nodes.watch("n1", needs_leader=False).getresponse()
     assert line(answer)["result"]["created"]
     assert line(answer)["result"]["events"][0]["kv"]["mod_revision"] == "3"

@@ -134,6 +134,8 @@ class Space:
     def require_events(self) -> nullcontext[None]:
         return nullcontext()
 
+    require_contact = require_events
+
     async def run(self) -> None:
         await trio.sleep_forever()
 

@@ -8,6 +8,7 @@ from typing import Any, Final, NamedTuple
 
 from quorate.bench.verify.etcd_api.trials import Mismatch
 from quorate.primitives.types.etcd.wire import Refusal
+from quorate.shards.frontends.etcd.watching.source import CUT_OFF
 
 _TOO_LARGE: Final = [3, "etcdserver: request is too large"]
 _NO_USER: Final = [3, "etcdserver: user name is empty"]
@@ -46,6 +47,15 @@ KNOWN: Final = (
     ),
     KnownDifference(
         "a leader that froze", "majority_away", "the renewed lease lives", lambda one: one.got is True
+    ),
+    *(
+        KnownDifference(
+            "a watch at a node that is cut off",
+            "majority_away",
+            name,
+            lambda one: one.got["stream"] == [14, CUT_OFF],
+        )
+        for name in ("watch from before", "watches begun meanwhile")
     ),
     KnownDifference(
         "a watch without a valid token",

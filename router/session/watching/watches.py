@@ -84,6 +84,7 @@ RETRY_MAX_MS: Final = 1000
 OVERLOADED_MAX: Final = 8
 """A watch ends after its stream was refused this many times because nodes were overloaded."""
 _AVOIDED_RANK: Final = 2
+"""An avoided node ranks behind all others, even if it leads the group."""
 
 
 class Watches:

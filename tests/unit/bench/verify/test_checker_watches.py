@@ -157,3 +157,35 @@ def test_an_unknown_kind_of_event_is_named() -> None:
     story = tell(watched(), event(1, 1, "banana"))
     with pytest.raises(HistoryFormatError, match="unknown kind of event 'banana': one of put, removed"):
         story.verdict()
+
+
+@pytest.mark.parametrize(
+    ("pauses_s", "fields", "is_reported"),
+    [
+        ([1] * 11, {"silence_ms": 10_000}, True),
+        ([1] * 9, {"silence_ms": 10_000}, False),
+        ([1] * 6 + [20] + [1] * 6, {"silence_ms": 10_000}, False),
+        ([20] + [1] * 11, {"silence_ms": 10_000}, True),
+        ([1] * 11, {}, False),
+    ],
+    ids=["too long", "short", "during an outage", "after an outage", "without a limit"],
+)
+def test_a_watch_is_reported_if_it_is_silent_while_writes_succeed(
+    pauses_s: list[int], fields: dict[str, int], is_reported: bool
+) -> None:
+    story = watched(**fields)
+    for number, pause_s in enumerate([0, *pauses_s], start=1):
+        story.now_us += pause_s * 1_000_000
+        story.call("a", "put", "k", number, gives=number)
+    reason = tell(story, event(1, 1)).reason()
+    assert "fell silent" in reason if is_reported else not reason
+
+
+def test_a_silent_partition_does_not_hide_behind_another() -> None:
+    story = watched(silence_ms=10_000)
+    for number in range(1, 13):
+        story.now_us += 1_000_000
+        story.call("a", "put", "k", number, gives=number)
+        story.call("a", "put", "other", number, gives=number)
+        tell(story, event(number, number, key="other", partition=1))
+    assert "fell silent" in tell(story, event(1, 1, partition=0)).reason()
