@@ -122,13 +122,9 @@ class OpenBlocks(Generic[T]):
     This class uses no lock, because the garbage collector may exit a block at any moment and would deadlock.
     Each change is a single atomic operation."""
 
-    __slots__ = ("_anchored", "_is_over", "_open")
+    __slots__ = ("_anchored", "_open")
 
-    def __init__(self, is_over: Callable[[T], bool] | None = None) -> None:
-        """``is_over`` is a function that returns whether a grant is lost or released. If it is given, an exit
-        that matches several blocks may pick any of them. So pass it only if the blocks are never cancelled,
-        and their grants are interchangeable. Without it, such an exit raises RuntimeError."""
-        self._is_over: Final = is_over
+    def __init__(self) -> None:
         self._open: Final[dict[Entry[T], bool]] = {}
         """The open blocks, oldest first, as an ordered set."""
         self._anchored: Final[dict[int, list[Entry[T]]]] = {}
@@ -185,7 +181,7 @@ class OpenBlocks(Generic[T]):
         owned = [entry for entry in entries if entry.owner is owner and not entry.is_statement]
         if not _can_inspect_frames():
             if owned:
-                return self._pick_any(owned) if owner is None else _require_one(owned)
+                return _require_one(owned)
             if anchored:
                 return anchored[-1]
             if (entry := _require_one(entries)).is_statement and entry.caller() is not caller:
@@ -193,9 +189,9 @@ class OpenBlocks(Generic[T]):
             return entry
         if anchored and all(entry.anchor is not None for entry in owned):
             return anchored[-1]
-        if owner is None and (ended_entry := self._find_first_ended(owned)) is not None:
-            return ended_entry  # In a thread pool, the thread does not identify the job.
-        if owned and owner is not None:
+        if owned and owner is None:
+            return _require_one(owned)  # In a thread pool, the thread does not identify the job.
+        if owned:
             entries = owned
         # Prefer blocks whose frame or exit stack is on the current call stack. Any other statement, generator
         # or exit stack will exit its own block later.
@@ -205,20 +201,9 @@ class OpenBlocks(Generic[T]):
         for candidates in on_stack, explicit_entries:
             if same_caller := [entry for entry in candidates if entry.caller() is caller]:
                 return same_caller[-1]
-        return self._pick_any(
+        return _require_one(
             on_stack or explicit_entries or [entry for entry in entries if entry.caller() is caller][-1:]
         )
-
-    def _find_first_ended(self, entries: list[Entry[T]]) -> Entry[T] | None:
-        is_over = self._is_over
-        return None if is_over is None else next((entry for entry in entries if is_over(entry.held)), None)
-
-    def _pick_any(self, entries: list[Entry[T]]) -> Entry[T]:
-        """Picks one of the blocks that match an exit equally well. Raises RuntimeError if the choice could
-        harm another block."""
-        if not entries or self._is_over is None:
-            return _require_one(entries)
-        return self._find_first_ended(entries) or entries[0]
 
 
 def _require_one(entries: list[Entry[T]]) -> Entry[T]:

@@ -355,15 +355,21 @@ def test_a_shared_wrapper_releases_no_grant_of_another_blocking_block(url: str) 
             assert [holder.token for holder in permits.holders()] == [own.token]
 
 
-def test_an_exit_in_a_thread_pool_frees_no_permit_that_an_open_block_needs(url: str) -> None:
-    with quorate.blocking.connect(url) as client, ThreadPoolExecutor(1) as pool:
-        lock = client.lock("lock")
-        pool.submit(lock.__enter__).result().release()
-        running = pool.submit(lock.__enter__).result()
-        pool.submit(lock.__exit__, None, None, None).result()
-        assert running.remaining() > 0
-        pool.submit(lock.__exit__, None, None, None).result()
-        assert lock.holder() is None
+@pytest.mark.parametrize("threads", [1, 2])
+def test_an_exit_in_a_thread_pool_that_fits_several_blocks_is_refused(url: str, threads: int) -> None:
+    with quorate.blocking.connect(url) as client, ExitStack() as stack:
+        pools = [stack.enter_context(ThreadPoolExecutor(1)) for _ in range(threads)]
+        permits = client.semaphore("permits", permits=2)
+        pools[0].submit(permits.__enter__).result()
+        pools[-1].submit(permits.__exit__, None, None, None).result()
+        assert not list(permits.holders()), "a single block is no guess"
+        grants = [pool.submit(permits.__enter__).result() for pool in (pools[0], pools[-1])]
+        with pytest.raises(RuntimeError, match=r"2 blocks of this handle are open.*leave the grant instead"):
+            pools[-1].submit(permits.__exit__, None, None, None).result()
+        assert len(list(permits.holders())) == 2
+        for grant in grants:
+            pools[0].submit(grant.__exit__, None, None, None).result()
+        assert not list(permits.holders())
 
 
 def test_the_clients_own_thread_closes_a_generator(url: str) -> None:
