@@ -59,6 +59,24 @@ async def test_all_steps_take_effect_in_order_with_one_revision(shop: Shop) -> N
     assert await shop.transact() == ()
 
 
+async def test_a_task_counts_its_timeout_from_the_sending_of_its_transaction(
+    shop: Shop, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    jobs, now = shop.work_queue("jobs"), [0.0]
+    send = LocalPort.send_transaction
+
+    async def send_slowly(port: LocalPort, *args: Any, **options: Any) -> Any:
+        answer = await send(port, *args, **options)
+        now[0] += 4
+        return answer
+
+    await jobs.submit("job")
+    monkeypatch.setattr(LocalPort, "clock_seconds", lambda _: now[0])
+    monkeypatch.setattr(LocalPort, "send_transaction", send_slowly)
+    (task,) = await shop.transact(step(jobs.try_take, limit=5))
+    assert task.remaining() == 1
+
+
 async def test_an_argument_that_is_no_step_gets_the_remedy_for_its_mistake(shop: Shop) -> None:
     stock = shop.counter("stock")
     call = stock.add(1)
