@@ -13,7 +13,7 @@ import trio
 from quorate.ops.cli.exits import NO_COMMAND, NO_EXECUTION, Failure, notice
 from quorate.ops.cli.signals import name_of
 from quorate.ops.jobs.front import STOP_SIGNALS, ForwardedSignal, Front
-from quorate.ops.jobs.processes import end_with_parent, find_descendants, reap, terminate_processes
+from quorate.ops.jobs.processes import Orphans, end_with_parent, find_descendants, reap, terminate_processes
 
 GRACE_S: Final = 5.0
 """Seconds between SIGTERM and SIGKILL when the command is stopped."""
@@ -27,7 +27,8 @@ class Child:
     its own process group. Signals go to that whole group, so that they also reach the children of a shell.
     """
 
-    def __init__(self, process: subprocess.Popen[bytes], front: Front) -> None:
+    def __init__(self, process: subprocess.Popen[bytes], front: Front, orphans: Orphans) -> None:
+        self._orphans: Final = orphans
         self._process: Final = process
         self._front: Final = front
         self._target: Final = process.pid if front.has_terminal else -process.pid
@@ -49,6 +50,7 @@ class Child:
             end_with_parent()
             signal.pthread_sigmask(signal.SIG_SETMASK, front.mask)
 
+        orphans = Orphans()
         try:
             # The command inherits open descriptors, such as those of `<(…)` in a shell.
             process = subprocess.Popen(
@@ -63,7 +65,7 @@ class Child:
         except (OSError, subprocess.SubprocessError) as error:
             reason = getattr(error, "strerror", None) or str(error)
             raise Failure(f"cannot run {command[0]}: {reason.lower()}", NO_EXECUTION) from None
-        return cls(process, front)
+        return cls(process, front, orphans)
 
     async def wait(self, *, grace_s: float, tell_stuck: Callable[[str], None]) -> int:
         """Waits for the command and returns its exit code.
@@ -81,6 +83,8 @@ class Child:
         finally:
             with trio.CancelScope(shield=True):
                 for pause_s in terminate_processes(self._find_live_pids, grace_s, tell_stuck):
+                    await trio.sleep(pause_s)
+                for pause_s in self._orphans.wait(tell_stuck):
                     await trio.sleep(pause_s)
         return self.code
 
@@ -116,6 +120,6 @@ class Child:
         return self._process.returncode
 
     def _find_live_pids(self) -> set[int]:
-        if self._poll() is None:
-            return {self._process.pid, *find_descendants(os.getsid(0), self._known_pids)}
-        return find_descendants(os.getsid(0), self._known_pids)
+        running = {self._process.pid} if self._poll() is None else set()
+        is_own_session = not self._front.has_terminal
+        return running | find_descendants(os.getsid(0), self._known_pids, is_own_session=is_own_session)

@@ -157,7 +157,9 @@ def run_behind_front(hold: Callable[[Front], int], *, held: str, grace_s: float)
     code = _forward_signals(holder, awaited_signals, write_fd)
     if code < 0:
         session = os.getsid(0) if is_on_terminal else holder
-        _stop_command(session, set(_TARGET.unpack(front.announced)) - {0}, grace_s)
+        _stop_command(
+            session, set(_TARGET.unpack(front.announced)) - {0}, grace_s, is_own_session=not is_on_terminal
+        )
         notice(f"lost {held}: the process that held it {describe_exit(code)}; the command has ended")
         return LOST
     return code
@@ -218,10 +220,10 @@ def _next_signal(awaited_signals: set[signal.Signals]) -> tuple[int, bool]:
     return number, number in _TERMINAL_SIGNALS
 
 
-def _stop_command(session: int, known_pids: set[int], grace_s: float) -> None:
+def _stop_command(session: int, known_pids: set[int], grace_s: float, *, is_own_session: bool) -> None:
     def find() -> set[int]:
         reap()
-        return find_descendants(session, known_pids) - {os.getpid()}
+        return find_descendants(session, known_pids, is_own_session=is_own_session) - {os.getpid()}
 
     for pause_s in terminate_processes(
         find, grace_s, lambda description: notice(f"cannot stop {description}")

@@ -49,36 +49,74 @@ def reap(flags: int = 0) -> dict[int, int]:
     return statuses
 
 
-def find_descendants(session: int, known_pids: set[int]) -> set[int]:
+def find_descendants(session: int, known_pids: set[int], *, is_own_session: bool) -> set[int]:
     """Returns the pids of this process's running descendants in ``session``. Daemons are not among them: they
     have their own session.
 
-    Only Linux lets a process adopt orphans. On other systems, the search starts from ``known_pids``, which
-    holds process ids and negated process group ids. The search adds its results to ``known_pids``, so that it
-    still finds them after their parents exit.
+    Only Linux lets a process adopt orphans. On other systems, all processes of the session count if
+    ``is_own_session`` says that it was created for the command. Otherwise the search starts from
+    ``known_pids``, which holds process ids and negated process group ids. The search adds its results to
+    ``known_pids``, so that it still finds them after their parents exit.
 
     If the system's processes cannot be listed, returns the members of ``known_pids`` that still exist.
     """
     with suppress(OSError, subprocess.CalledProcessError):
         if sys.platform != "linux":
+            if is_own_session:
+                return _list_session(session).keys() - {os.getpid()}
             return _descendants_from_ps(session, known_pids)
         if os.readlink("/proc/self") == str(os.getpid()):
             return _descendants_from_proc(session)
     return {target for target in known_pids if _exists(target)}
 
 
-def _descendants_from_ps(session: int, known_pids: set[int]) -> set[int]:
-    parent_and_group: dict[int, set[int]] = {}
+def _list_session(session: int) -> dict[int, tuple[int, int]]:
+    """Returns the parent and the process group of each running process in ``session``, by pid."""
+    processes: dict[int, tuple[int, int]] = {}
     for line in subprocess.check_output(["/bin/ps", "-A", "-o", "pid,ppid,pgid,stat"]).splitlines()[1:]:
         pid, parent, group, state = line.split()
         with suppress(ProcessLookupError, PermissionError):  # Exited, or in another session.
             if not state.startswith(b"Z") and os.getsid(int(pid)) == session:
-                parent_and_group[int(pid)] = {int(parent), -int(group)}
-    while new_pids := {
-        pid for pid in parent_and_group.keys() - known_pids if parent_and_group[pid] & known_pids
-    }:
+                processes[int(pid)] = int(parent), int(group)
+    return processes
+
+
+def _descendants_from_ps(session: int, known_pids: set[int]) -> set[int]:
+    links = {pid: {parent, -group} for pid, (parent, group) in _list_session(session).items()}
+    while new_pids := {pid for pid in links.keys() - known_pids if links[pid] & known_pids}:
         known_pids |= new_pids
-    return parent_and_group.keys() & known_pids
+    return links.keys() & known_pids
+
+
+class Orphans:
+    """The processes in this session that start after this object is created, and outlive their parents. On
+    Linux there are none, because this process adopts the command's orphans. On other systems, nothing tells
+    them from the orphans of other programs at the same terminal, so they must not get signals."""
+
+    def __init__(self) -> None:
+        self._earlier_pids: Final = set(self._list())
+
+    @staticmethod
+    def _list() -> dict[int, tuple[int, int]]:
+        if sys.platform != "linux":
+            with suppress(OSError, subprocess.CalledProcessError):
+                return _list_session(os.getsid(0))
+        return {}
+
+    def _find(self) -> list[int]:
+        processes = self._list()
+        return sorted(
+            pid for pid in processes.keys() - self._earlier_pids if processes[pid][0] not in processes
+        )
+
+    def wait(self, report: Callable[[str], None]) -> Iterator[float]:
+        """Yields the time to pause before the next check, until no orphan is left. Calls ``report`` once if
+        there are any."""
+        if pids := self._find():
+            report(", ".join(f"process {pid}: it may belong to another program" for pid in pids))
+            pauses = RetryDelays(_PAUSE_S, _PAUSE_MAX_S)
+            while self._find():
+                yield pauses.next_s()
 
 
 def _descendants_from_proc(session: int) -> set[int]:

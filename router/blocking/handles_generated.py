@@ -3981,11 +3981,8 @@ class Task(Held, Generic[V]):
     Such errors are ``sys.exit(0)`` and your own subclasses of ``BaseException``. Catch these errors
     inside the block.
 
-    If a transaction across groups took the task, and another of its groups delayed the answer by over a
-    tenth of the timeout, ``remaining()`` is too high. Call :meth:`extend` first; :meth:`complete` still
-    fails if another worker has the task. If a timeout cancels a transaction with the step
-    ``task.complete``, :attr:`lost` can be true although the transaction took effect. Read what it wrote to
-    find out.
+    If a timeout cancels a transaction with the step ``task.complete``, :attr:`lost` can be true although the
+    transaction took effect. Read what it wrote to find out.
     """
 
     @property

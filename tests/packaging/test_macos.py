@@ -9,6 +9,7 @@ import signal
 import subprocess
 import sys
 from pathlib import Path
+from subprocess import PIPE
 
 import pytest
 
@@ -93,6 +94,43 @@ def test_a_command_and_its_children_end_if_lock_run_is_killed(url, setsid, kille
         os.kill(holder if killed == "holder" else front.pid, signal.SIGKILL)
         front.communicate(timeout=GUARD_S)
         assert all(map(gone, started))
+
+
+@pytest.mark.parametrize("leaves", ["", "process_group=0", "start_new_session=True"])
+@pytest.mark.parametrize("setsid", [["setsid"], ["setsid", "--ctty"]], ids=["service", "terminal"])
+def test_no_background_process_but_a_daemon_outlasts_the_lock(url, setsid, leaves, tmp_path):
+    start = f"from subprocess import *; print(Popen(['sleep', '100'], stderr=DEVNULL, {leaves}).pid)"
+    command = [
+        *setsid,
+        *COMMAND,
+        "lock",
+        "run",
+        tmp_path.name,
+        "--url",
+        url,
+        "--",
+        sys.executable,
+        "-c",
+        start,
+    ]
+    is_daemon = "session" in leaves
+    keys, screen = pty.openpty()
+    with (
+        open(keys, "rb"),
+        open(screen, "rb") as stdin,
+        subprocess.Popen(command, env=MACOS, stdin=stdin, stdout=PIPE, stderr=PIPE, text=True) as front,
+    ):
+        left = int(front.stdout.readline())
+        try:
+            if "--ctty" in setsid and not is_daemon:
+                assert f"(process {left}: it may belong to another program)" in front.stderr.readline()
+                assert run(*COMMAND, "lock", "show", tmp_path.name, "--url", url).returncode == 0
+                os.kill(left, signal.SIGKILL)
+            assert front.wait(GUARD_S) == 0
+            assert gone(left) != is_daemon
+        finally:
+            if not gone(left):
+                os.kill(left, signal.SIGKILL)
 
 
 @pytest.mark.parametrize("words", ["quorate check perf", "quorate bench run", "quorate.bench.names"])

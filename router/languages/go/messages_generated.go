@@ -781,10 +781,8 @@ func getListEvent[V any](m field, it *ListEvent[V]) {
 // An error that looks like a shutdown uses no attempt, so its task can stop one worker after another. Such
 // errors are sys.exit(0) and your own subclasses of BaseException.
 //
-// If a transaction across groups took the task, and another of its groups delayed the answer by over a tenth
-// of the timeout, remaining is too high. Call Extend first; Complete still fails if another worker has the
-// task. If a timeout cancels a transaction with the step task.Complete, lost can be true although the
-// transaction took effect. Read what it wrote to find out.
+// If a timeout cancels a transaction with the step task.Complete, lost can be true although the transaction
+// took effect. Read what it wrote to find out.
 type Task[V any] struct {
 	Lease
 

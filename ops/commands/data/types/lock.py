@@ -58,6 +58,8 @@ runs COMMAND. If either process is killed, the other stops COMMAND.
 - Under `nohup`, ignored signals stay ignored.
 - On macOS with a terminal, INT, QUIT and TSTP from `kill` are not passed on, since they look like keys such
   as Ctrl-C, which reach COMMAND directly. Send TERM.
+- On macOS with a terminal, `quorate` cannot tell whose a process is once its parent has ended. It does not
+  stop such a process, but keeps the lock until it exits, if it started at that terminal after COMMAND.
 - As process 1 of a container, `quorate` also reaps orphans.
 - Under systemd, set `KillMode=mixed`, or COMMAND gets every TERM twice.
 

@@ -18,11 +18,8 @@ import java.util.concurrent.CompletableFuture;
  * another. Such errors are <code>sys.exit(0)</code> and your own subclasses of
  * <code>BaseException</code>.
  *
- * <p>If a transaction across groups took the task, and another of its groups delayed the answer by
- * over a tenth of the timeout, <code>remaining()</code> is too high. Call <code>extend</code> first;
- * <code>complete</code> still fails if another worker has the task. If a timeout cancels a
- * transaction with the step <code>task.complete</code>, <code>lost</code> can be true although the
- * transaction took effect. Read what it wrote to find out.
+ * <p>If a timeout cancels a transaction with the step <code>task.complete</code>, <code>lost</code>
+ * can be true although the transaction took effect. Read what it wrote to find out.
  */
 public final class Task<V> extends Held {
     private final Codec<V> v;
