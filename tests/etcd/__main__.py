@@ -1,7 +1,7 @@
 """Runs programs and tests of others, made for etcd, against a cluster of three nodes.
 
 go          etcd's Go client: mutexes, elections, STM, leases and watches. Needs Go
-jetcd       the same with the Java client. Needs Maven and Java 17
+jetcd       the same with the Java client. Needs Maven and Java 25
 kubernetes  an API server keeps every object. Needs root, Linux, and micromamba unless kube-apiserver and
             kubectl are in PATH
 storage     the tests of Kubernetes' storage. Needs Go. Some wait only 150 ms, and can fail on a busy host

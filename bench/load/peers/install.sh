@@ -64,7 +64,7 @@ if command -v go >/dev/null; then
 		(cd "$here/native/quorate" && go build -trimpath -buildvcs=false -o "$target/quorate-load" .) || lack "Quorate's load generator in Go is not built"
 	fi
 else
-	lack "etcd's load generator needs Go 1.21 or newer"
+	lack "etcd's load generator needs Go 1.27 or newer"
 fi
 
 jars=${ZOOKEEPER_JARS:-/usr/share/java}
