@@ -47,3 +47,4 @@ def test_programs_in_three_languages_share_a_lock_and_a_map(cluster, tmp_path):
     )
     ages = dict(re.findall(r"(Python|Go|Java): (\d)", done.stdout))
     assert sorted(ages.values()) == ["1", "2", "3"], done.stdout + done.stderr
+    assert "WARNING" not in done.stderr
