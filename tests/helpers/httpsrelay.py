@@ -34,8 +34,7 @@ def relay(target: int, certs: Path, *, server: str, client: str) -> Iterator[str
             while data := await source.read(65536):
                 sink.write(data)
                 await sink.drain()
-        if not sink.is_closing():  # In Python 3.11.2 a transport that was closed twice cannot be aborted.
-            sink.close()
+        sink.close()
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writers.add(writer)

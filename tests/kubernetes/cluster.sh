@@ -50,11 +50,14 @@ install() {
   ((EUID == 0)) || fail "installing the kubelets needs root"
   grep -qx VERSION_CODENAME=bookworm /etc/os-release || fail "installing the kubelets needs Debian 12, as in the image"
   rm -rf "$cache"
-  debian "$root" python3-venv containerd runc containernetworking-plugins iptables iproute2 mount buildah catatonit
-  debian "$root/base" python3 passwd login netbase libstdc++6
+  debian "$root" containerd runc containernetworking-plugins iptables iproute2 mount buildah catatonit
+  debian "$root/base" passwd login netbase libstdc++6
+  micromamba create --quiet --yes --prefix "$root/base/usr/local" --relocate-prefix /usr/local --always-copy \
+    --override-channels --channel conda-forge python=3.14
+  find "$root/base/usr/local" -name '*.pyc' -delete; ln -s /base/usr/local "$root/usr/local"
   for name in ip{,6}tables{,-save,-restore}; do ln -s xtables-nft-multi "$root/usr/sbin/$name"; done
   mkdir -p "$root"/{cluster,images,k,mnt,opt}
-  "$venv/bin/python" -m pip download --quiet --disable-pip-version-check --python-version 3.11 --only-binary :all: \
+  "$venv/bin/python" -m pip download --quiet --disable-pip-version-check --python-version 3.14 --only-binary :all: \
     --require-hashes --dest "$root/wheels" -r "$lock"
   cp "$lock" "$cache/installed"
 }
@@ -82,7 +85,7 @@ debian() {  # FOLDER PACKAGES...: only unpacks, so no package starts anything.
   rm -r "$1"/debs "$1"/usr/share/{doc,locale,man}; touch "$1/etc/resolv.conf"; echo 127.0.0.1 localhost >"$1/etc/hosts"
 }
 
-image() {  # The wheel replaces the Containerfile's first stage, and Debian's Python replaces the official image.
+image() {  # The wheel replaces the Containerfile's first stage, on Debian with conda-forge's Python.
   inputs=$(cat "$self" "$2" "$3" | sha256sum)
   [[ $inputs != "$(cat "$root/images/$1.inputs" 2>/dev/null)" ]] || return 0
   mkdir "$state"; trap down EXIT
@@ -92,15 +95,16 @@ image() {  # The wheel replaces the Containerfile's first stage, and Debian's Py
 }
 
 builder() {
-  mount --bind stage/opt /opt; /usr/bin/python3 -m venv /opt/quorate
+  mount --bind stage/opt /opt; /usr/local/bin/python3 -m venv /opt/quorate
   /opt/quorate/bin/pip install --quiet --no-index --no-deps /wheels/* ./*.whl
   export BUILDAH_ISOLATION=chroot BUILDAH_FORMAT=docker STORAGE_DRIVER=vfs
   c=$(buildah from scratch); buildah copy "$c" /usr/bin/catatonit /pause
   buildah config --entrypoint '["/pause", "-P"]' "$c"; buildah commit "$c" docker-archive:/cluster/pause.tar:pause:test
   c=$(buildah from scratch); buildah copy "$c" /base /
-  buildah config --env PATH=/usr/sbin:/usr/bin --env LANG=C.UTF-8 "$c"
-  buildah commit "$c" docker.io/library/python:3.11-slim-bookworm
-  buildah build --pull-never --build-context build=/cluster/stage \
+  buildah config --env PATH=/usr/local/bin:/usr/sbin:/usr/bin --env LANG=C.UTF-8 "$c"
+  buildah commit "$c" docker.io/library/python:3.14-slim-bookworm
+  # The Containerfile of release 1.3 has this argument, whose default is an older Python.
+  buildah build --build-arg PYTHON=3.14 --pull-never --build-context build=/cluster/stage \
     --tag "docker-archive:/cluster/quorate-$1.tar:quorate:$1" /cluster/stage
 }
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import json
+import os
 import subprocess
 import zipfile
 from collections.abc import Callable, Iterator
@@ -32,7 +32,7 @@ def until(holds: Callable[[], object], state: Callable[[], object] = lambda: "")
 
 def compiled_wheel() -> Path | None:
     """The wheel that ``make wheel`` has built, if the image's Python can run it."""
-    return next((ROOT / "dist").glob("quorate-*-cp311-*.whl"), None)
+    return next((ROOT / "dist").glob("quorate-*-cp314-*.whl"), None)
 
 
 def pure_wheel(release: Path, version: str) -> Path:
@@ -79,7 +79,7 @@ class Kubelets:
         """The reason why this host cannot run the cluster; empty if it can."""
         if (checked := self.attempt("check")).returncode:
             return checked.stderr.strip()
-        return "" if compiled_wheel() else "dist/ has no wheel for Python 3.11; run `make wheel`"
+        return "" if compiled_wheel() else "dist/ has no wheel for Python 3.14; run `make wheel`"
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
@@ -130,13 +130,8 @@ class Kubelets:
         """Moves this thread into the cluster's network. Programs that it starts in the block stay there."""
         theirs = Path("/proc", (self.folder / "pid").read_text().strip(), "ns/net")
         with Path("/proc/thread-self/ns/net").open() as own, theirs.open() as other:
-            _enter(other.fileno())
+            os.setns(other)
             try:
                 yield
             finally:
-                _enter(own.fileno())
-
-
-def _enter(namespace: int) -> None:
-    """Python has ``os.setns`` only from 3.12 on."""
-    assert ctypes.CDLL(None, use_errno=True).setns(namespace, 0) == 0, ctypes.get_errno()
+                os.setns(own)

@@ -446,7 +446,7 @@ def test_a_command_in_the_image_compiles_no_module(namespace: Namespace) -> None
     namespace.run("verbose", {"command": ["python", "-v", "-m", "quorate", "status", "--help"]})
     namespace.wait("pod/verbose", "--for=jsonpath={.status.phase}=Succeeded")
     loaded = [line for line in namespace.log("verbose").splitlines() if line.startswith("# code object from")]
-    assert any("/lib/python3.11/json/" in line for line in loaded)
+    assert any("/lib/python3.14/json/" in line for line in loaded)
     assert [line for line in loaded if ".pyc" not in line] == []
 
 

@@ -102,7 +102,7 @@ def check_installation(source: str | Path, core: str) -> dict[Path, bytes]:
 def check_light_installations(wheel: Path, complete: dict[Path, bytes]) -> None:
     """Checks that the light client's wheel and git URL work, and have the same sources as ``complete``."""
     found = []
-    # After a name and "@", the pip of Python 3.11 takes only a git URL with a host.
+    # After a name and "@", some releases of pip take only a git URL with a host.
     for url in (wheel.as_uri(), f"git+file://localhost{quote(str(ROOT))}#subdirectory={CLIENT}"):
         with installed(url) as plain, installed(f"quorate-client[{','.join(EXTRAS)}] @ {url}") as with_extras:
             check_light_client(plain, with_extras, Path(sys.executable).parent)

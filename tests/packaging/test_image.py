@@ -1,6 +1,6 @@
 """The Containerfile builds a working image from a clone alone.
 
-No container engine takes part. Each stage runs in a copy of a minimal Debian with Python and its headers,
+No container engine takes part. Each stage runs in a copy of a minimal Debian with conda-forge's Python,
 which stands for the official image of Python.
 """
 
@@ -16,6 +16,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.helpers.debian_python import install_python
 from tests.helpers.devprocess import ROOT
 from tests.time_limit import allow
 
@@ -42,8 +43,9 @@ def copy_context(target: Path) -> None:
 
 def install_base(root: Path) -> None:
     """Installs a Debian without a compiler, which reaches the package registries as this host does."""
-    packages = "python3-venv,python-is-python3,libpython3-dev,passwd"
-    run("unshare", "--mount", "mmdebstrap", "--variant=apt", f"--include={packages}", "bookworm", root)
+    run("unshare", "--mount", "mmdebstrap", "--variant=apt", "--include=passwd", "bookworm", root)
+    shutil.rmtree(root / "usr/local")  # micromamba wants a new folder.
+    install_python(root, "/usr/local")
     shutil.copy("/etc/hosts", root / "etc/hosts")
     shutil.copy(ssl.get_default_verify_paths().cafile, root / "etc/host-ca.crt")
 
@@ -55,7 +57,7 @@ class Stage:
         self.root = root
         self.user = "0:0"
         self.directory = "/"
-        self.environment = {"PATH": "/usr/sbin:/usr/bin", "PIP_CERT": "/etc/host-ca.crt"}
+        self.environment = {"PATH": "/usr/local/bin:/usr/sbin:/usr/bin", "PIP_CERT": "/etc/host-ca.crt"}
 
     def run(self, command: str) -> str:
         """Runs a shell command inside. Its processes and mounts end with it."""
@@ -86,7 +88,10 @@ class Stage:
 
 
 @pytest.mark.long("kubernetes")
-@pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("mmdebstrap"), reason="needs root and mmdebstrap")
+@pytest.mark.skipif(
+    os.geteuid() != 0 or not all(map(shutil.which, ("mmdebstrap", "micromamba"))),
+    reason="needs root, mmdebstrap and micromamba",
+)
 def test_a_clone_builds_an_image_with_the_compiled_core_and_no_compiler(tmp_path: Path) -> None:
     allow(6)  # It compiles the core.
     copy_context(tmp_path / "context")

@@ -14,7 +14,7 @@ import pytest
 
 from tests.packaging.outside import CLIENT, build_wheel
 
-VERSION = "3.12"
+VERSION = "3.14"
 _MISSING = [name for name in ("wine", "wineserver", "micromamba", "ld") if not shutil.which(name)]
 needs_wine = pytest.mark.skipif(bool(_MISSING), reason=f"needs Wine, micromamba and ld; lacks {_MISSING}")
 
