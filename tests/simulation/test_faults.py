@@ -12,7 +12,7 @@ import pytest
 from quorate.bench.verify.workloads.counter import CounterWorkload
 from quorate.bench.verify.workloads.runtime import Runtime
 from quorate.bench.verify.world.failpoints import POINTS
-from quorate.bench.verify.world.faults import KINDS
+from quorate.bench.verify.world.faults import KINDS, LASTING_CUT
 from quorate.bench.verify.world.outcomes import play, play_many
 from quorate.bench.verify.world.run import VIOLATIONS, Setting, World, run_seed
 from quorate.bench.verify.world.seedfile import SeedFile
@@ -100,7 +100,7 @@ def test_seeds_draw_every_workload_and_every_fault() -> None:
         setting.check()
     drawn = {name for name, workload in WORKLOADS.items() if workload.IS_DRAWN}
     assert {name for setting in settings for name in setting.workloads} == drawn
-    assert {name for setting in settings for name in setting.faults} == set(KINDS)
+    assert {name for setting in settings for name in setting.faults} == KINDS.keys() - {LASTING_CUT}
     assert {setting.nodes for setting in settings} == {3, 5}
     assert repeat_command(7, Setting.draw(7)) == "quorate simulate --seed 7"
 
