@@ -26,7 +26,7 @@ from collections.abc import Callable
 from concurrent.futures import Future, wait
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from functools import partial, wraps
+from functools import wraps
 from typing import Any, Final, TypeVar
 from uuid import uuid4
 
@@ -35,15 +35,14 @@ from apscheduler.job import Job
 from apscheduler.jobstores.base import BaseJobStore, ConflictingIdError, JobLookupError
 from apscheduler.schedulers.base import STATE_RUNNING
 
-from quorate.ops.integrations.clients import SharedHandles, check_options, check_seconds, wait_for_call
+from quorate.ops.integrations.clients import check_options, check_seconds, shared_client, wait_for_call
 from quorate.ops.integrations.mirror import Mirror
 from quorate.ops.integrations.outages import outage_of, retry_in_background
 from quorate.ops.integrations.pickles import unpickle
-from quorate.primitives.errors import QuorateError, TooLarge
+from quorate.primitives.errors import ClusterMismatch, QuorateError, TooLarge
 from quorate.primitives.handles.watch import Event
 from quorate.primitives.types.map.handle import Entry
 from quorate.primitives.wire.limits import VALUE_BYTES_MAX
-from quorate.router.blocking.handles_generated import Client, Map
 
 T = TypeVar("T")
 
@@ -123,14 +122,13 @@ class _Unloadable:
 
 def _record_duration(method: Callable[..., T]) -> Callable[..., T]:
     """Decorates a store method to record the start and end of each slow call. Such a call delays the
-    scheduler's loop, because APScheduler holds a lock during it. The wrapper also repeats the call if the
-    client is replaced."""
+    scheduler's loop, because APScheduler holds a lock during it."""
 
     @wraps(method)
     def call(store: JobStore, /, *arguments: Any, **options: Any) -> T:
         began = time.time()
         try:
-            return store._shared.call(lambda _: method(store, *arguments, **options))
+            return method(store, *arguments, **options)
         finally:
             if (ended := time.time()) - began > CLAIM_WAIT_S:
                 store._slow_calls.append((began, ended))
@@ -174,9 +172,10 @@ class JobStore(BaseJobStore):
             raise ValueError(f"pickle_protocol is {pickle_protocol!r}; give 0 to {pickle.HIGHEST_PROTOCOL}")
         self.pickle_protocol = pickle_protocol
         self._timeout: Final = check_seconds("the job store's timeout", timeout)
-        self._shared: Final = SharedHandles(url, options, partial(Client.map, name=map, pinned=True))
+        self._client: Final = shared_client(url, options)
+        self._jobs: Final = self._client.map(map, pinned=True)
         self._woken: Final = threading.Event()
-        self._mirror = Mirror(*self._shared.current(), self._wake)
+        self._mirror: Final = Mirror(self._client, self._jobs, self._wake)
         self._due_at: Final[dict[str, datetime]] = {}
         self._heap: list[tuple[datetime, str]] = []
         """A min-heap of the (time, job id) pairs in ``_due_at``. It may also hold outdated pairs."""
@@ -192,12 +191,6 @@ class JobStore(BaseJobStore):
         """The jobs that have a backlog of runs from an outage, and must wait for a running instance to
         finish. Maps each job id to the time at which that wait began."""
         self._unloadable: Final[dict[str, _Unloadable]] = {}
-
-    @property
-    def _jobs(self) -> Map:
-        """The map handle for the application's calls, such as ``add_job``. The scheduler's loop uses the
-        handle of the local copy (``_mirror``) instead, because it compares revisions from that copy."""
-        return self._shared.current()[1]
 
     # --- Calls from user code -------------------------------------------------------------------------
 
@@ -317,6 +310,13 @@ class JobStore(BaseJobStore):
     @_record_duration
     def get_due_jobs(self, now: datetime) -> list[Any]:
         """Claims the runs that are due, and returns the jobs whose claims this scheduler has won."""
+        try:
+            return self._claim_due_jobs(now)
+        except ClusterMismatch:  # APScheduler only warns, and calls again.
+            self._logger.exception("No job of the store %r runs any more", self._alias)
+            raise
+
+    def _claim_due_jobs(self, now: datetime) -> list[Any]:
         began = time.time()
         for job in [claim.job for claim in self._claims.values() if claim.job.taken.locked()]:
             self._drop(job.id)
@@ -352,7 +352,7 @@ class JobStore(BaseJobStore):
         """Returns when the scheduler has to wake up next. It does not call the cluster, because an error here
         would end the scheduler's thread."""
         if self._scheduler is None:
-            self._shared.call(lambda _: self._read_changes())
+            self._read_changes()
         times = [claim.ask_at for claim in self._claims.values() if claim.ask_at is not None]
         times += [claim.job.next_run_time for claim in self._claims.values() if claim.is_won]
         if (first := self._first()) is not None:
@@ -376,7 +376,7 @@ class JobStore(BaseJobStore):
         deadline = time.monotonic() + self._timeout
         for undo, claim in list(self._returns.items()):
             try:
-                with outage_of(self._mirror.client, self._mirror.source.name).fail_fast(None):
+                with outage_of(self._client, self._jobs.name).fail_fast(None):
                     wait_for_call(undo, max(0.0, deadline - time.monotonic()))
             except TimeoutError as error:
                 self._report_lost(claim, repr(error))
@@ -403,12 +403,12 @@ class JobStore(BaseJobStore):
         call it. The scheduler's loop forgets these claims when it next runs."""
         for claim in list(self._claims.values()):
             if claim.job.taken.acquire(blocking=False):
-                self._undo(claim, self._mirror.client, self._mirror.source)
+                self._undo(claim)
 
-    def _undo(self, claim: _Claim, client: Client, jobs: Map) -> None:
+    def _undo(self, claim: _Claim) -> None:
         """Undoes a claim in the background. First waits until the claim's compare-and-set has finished. Then,
         if the job's entry still contains this claim, restores the previous entry."""
-        job_id = claim.job.id
+        client, jobs, job_id = self._client, self._jobs, claim.job.id
         undone: Future[None] = Future()
         self._returns[undone] = claim
         undone.add_done_callback(self._returns.pop)
@@ -436,12 +436,6 @@ class JobStore(BaseJobStore):
         claim.call.add_done_callback(lambda _: read())
 
     def _read_changes(self) -> None:
-        client, jobs = self._shared.current()
-        if client is not self._mirror.client:  # The cluster was replaced, so all cached job state is stale.
-            self._mirror.close()
-            self._mirror = Mirror(client, jobs, self._wake)
-            for table in (self._due_at, self._claims, self._repeated, self._backlogs, self._unloadable):
-                table.clear()
         for job_id in self._mirror.update() if self._scheduler is not None else self._list():
             self._repeated.pop(job_id, None)
             self._backlogs.pop(job_id, None)
@@ -506,7 +500,7 @@ class JobStore(BaseJobStore):
             self._backlogs[job_id], self._repeated[job_id] = now, waits_since
             self._schedule(job_id)
             return None
-        client, jobs, ttl = self._mirror.client, self._mirror.source, _ttl(new_record)
+        client, jobs, ttl = self._client, self._jobs, _ttl(new_record)
         call = client.submit(jobs.replace, job_id, new_record, revision=stored.revision, ttl=ttl)
         return _Claim(job, stored, new_record, call, waits_since)
 
@@ -525,12 +519,15 @@ class JobStore(BaseJobStore):
         """Processes the answer to a claim, if it has arrived. Marks the claim as won, or drops it if this
         scheduler did not win it."""
         if claim.ask_at is not None and claim.ask_at <= now:
-            claim.call, claim.ask_at = self._mirror.client.submit(self._mirror.source.entry, job_id), None
+            claim.call, claim.ask_at = self._client.submit(self._jobs.entry, job_id), None
             claim.call.add_done_callback(self._wake)
         if claim.is_won or claim.ask_at is not None or not claim.call.done():
             return
         try:
             answer = claim.call.result()
+        except ClusterMismatch:
+            self._drop(job_id)
+            raise
         except QuorateError as error:
             self._logger.warning("Cannot claim the run of job %r, and tries again: %r", job_id, error)
             claim.ask_at = _to_utc(now) + RETRY_DELAY

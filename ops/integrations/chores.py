@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-from quorate.primitives.errors import ClientClosed, PermissionDenied, QuorateError
+from quorate.primitives.errors import ClientClosed, ClusterMismatch, PermissionDenied, QuorateError
 from quorate.primitives.process_local import ProcessLocal
 
 PAUSE_S: Final = 15.0
@@ -20,8 +20,8 @@ logger: Final = logging.getLogger("quorate.chores")
 
 
 class Chore:
-    """A background thread that runs a function periodically. It stops when the function raises ClientClosed
-    or PermissionDenied."""
+    """A background thread that runs a function periodically. It stops when the function raises ClientClosed,
+    ClusterMismatch or PermissionDenied."""
 
     def __init__(self, work: Callable[[], object], pause: float | None = None) -> None:
         """``pause`` is the time between runs in seconds; by default ``PAUSE_S``."""
@@ -41,7 +41,7 @@ class Chore:
             time.sleep(self._pause or PAUSE_S)
             try:
                 self._work()
-            except (ClientClosed, PermissionDenied) as error:
+            except (ClientClosed, ClusterMismatch, PermissionDenied) as error:
                 logger.debug("leaves the cleaning up to other programs: %s", error)
                 return
             except (QuorateError, TimeoutError) as error:

@@ -1,30 +1,25 @@
 """Lets all integrations in a process, such as Celery and Django, share their Quorate clients. Also validates
 the integrations' settings.
 
-A different cluster may appear at a client's addresses, for example when ``quorate dev`` restarts with new
-data. The client is then *replaced*: it is closed, and the integrations continue with a new client. See
-:class:`SharedHandles`.
+A shared client is never replaced. If another cluster takes its addresses, the integrations raise
+``ClusterMismatch``: that cluster has none of their tasks, jobs or locks.
 """
 
 from __future__ import annotations
 
-import logging
 import math
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import Future, wait
-from contextlib import contextmanager
-from functools import partial
-from typing import Any, Final, Generic, TypeVar
+from functools import cache
+from typing import Any, Final, TypeVar
 
-from quorate.primitives.errors import ClientClosed, QuorateError
 from quorate.primitives.wire.limits import TTL_MS_MAX
-from quorate.router.blocking.client import connect, fail_client, get_cluster_mismatch
+from quorate.router.blocking.client import connect
 from quorate.router.blocking.handles_generated import Client
 from quorate.router.blocking.waits import wait_interruptibly
 
 T = TypeVar("T")
-R = TypeVar("R")
 
 SCHEMES: Final = ("quorate", "quorates")
 CLIENT_OPTIONS: Final = (
@@ -42,12 +37,8 @@ SECONDS_MAX: Final = TTL_MS_MAX // 1000 - 3600
 """The longest delay or time to live, in seconds. It is an hour below the cluster's limit, so that callers can
 add a safety margin."""
 
-logger: Final = logging.getLogger("quorate.clients")
-
 _clients: Final[dict[object, Client]] = {}
-"""The shared clients. An original client's key is its URL and options. When a client is replaced, the new
-client is stored with the old client as its key."""
-_replaced_clients: Final[set[Client]] = set()
+"""The shared clients, by URL and options."""
 _defaults: Final[dict[str, Any]] = {}
 """Default options of this process's clients. An integration's own settings override them."""
 
@@ -87,64 +78,24 @@ def is_cluster_url(url: object) -> bool:
 def shared_client(url: str | None, settings: Mapping[str, Any]) -> Client:
     """Returns this process's shared client for a URL and settings. Only the settings named in
     ``CLIENT_OPTIONS`` are used. If ``url`` is None, uses ``QUORATE_URL``. The client connects at its first
-    call, and reconnects after a fork. It stays open until the process exits or the client is replaced. Raises
-    ValueError for an invalid URL or option."""
+    call, and reconnects after a fork. It stays open until the process exits. Raises ValueError for an
+    invalid URL or option."""
     options = _defaults | {name: settings[name] for name in CLIENT_OPTIONS if name in settings}
-    key: object = (url, *options.items())
+    key = (url, *options.items())
     # This takes no lock, since a fork could copy a held lock. If two threads race, the extra client is simply
     # dropped, and it has not connected yet.
-    while is_replaced(client := _clients.get(key) or _clients.setdefault(key, connect(url, **options))):
-        key = client
-    return client
+    return _clients.get(key) or _clients.setdefault(key, connect(url, **options))
 
 
-def is_replaced(client: Client) -> bool:
-    """Whether a shared client is obsolete because a different cluster now answers at its addresses. If so,
-    closes the client. Any thread may call this function. It neither waits nor connects."""
-    mismatch = None if client in _replaced_clients else get_cluster_mismatch(client)
-    if mismatch is not None:
-        _replaced_clients.add(client)
-        logger.warning("another cluster has taken the addresses of a client, so a new one is opened")
-        fail_client(client, ClientClosed(str(mismatch)))
-    return client in _replaced_clients
-
-
-@contextmanager
-def suppress_if_replaced(client: Client) -> Iterator[None]:
-    """Suppresses the block's error if a call failed because ``client`` was replaced. The caller then repeats
-    the block with the new client. That is safe: no call of the block has reached the new cluster."""
-    try:
-        yield
-    except QuorateError:
-        if not is_replaced(client):
-            raise
-
-
-class SharedHandles(Generic[T]):
-    """The handles that an integration opens with a shared client. They are reopened when that client is
-    replaced."""
-
-    def __init__(self, url: str | None, settings: Mapping[str, Any], opener: Callable[[Client], T]) -> None:
-        """Raises the errors of :func:`shared_client` and of ``opener``."""
-        self._get_client: Final = partial(shared_client, url, dict(settings))
-        self._opener: Final = opener
-        self._defaults = dict(_defaults)
-        self._client_and_handles = (client := self._get_client()), opener(client)
-
-    def current(self) -> tuple[Client, T]:
-        """Returns the current client and its handles, reopening them if the client was replaced."""
-        if is_replaced(self._client_and_handles[0]) or self._defaults != _defaults:
-            self._client_and_handles = (client := self._get_client()), self._opener(client)
-            self._defaults = dict(_defaults)
-        return self._client_and_handles
-
-    def call(self, work: Callable[..., R], /, *arguments: Any, **options: Any) -> R:
-        """Calls ``work`` with the handles and the given arguments. If the call fails because the client was
-        replaced, repeats it with the new client's handles."""
-        while True:
-            client, handles = self.current()
-            with suppress_if_replaced(client):
-                return work(handles, *arguments, **options)
+def make_getter(
+    url: str | None, settings: Mapping[str, Any], opener: Callable[[Client], T]
+) -> Callable[[], T]:
+    """Returns a function that returns the handles which ``opener`` opens with the shared client. Tasks need
+    that indirection, because their backend or cache may be older than :func:`use_quota_reserve`. Raises the
+    errors of :func:`shared_client` and of ``opener``."""
+    options, open_once = dict(settings), cache(opener)
+    open_once(shared_client(url, options))
+    return lambda: open_once(shared_client(url, options))
 
 
 def wait_for_call(call: Future[Any], seconds: float | None) -> None:

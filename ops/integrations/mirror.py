@@ -24,8 +24,8 @@ class Mirror:
     """
 
     def __init__(self, client: Client, source: Map, wake: Callable[[], object]) -> None:
-        self.client: Final = client
-        self.source: Final = source
+        self._client: Final = client
+        self._source: Final = source
         self._wake: Final = wake
         self._inbox: _Inbox | None = None
         self.entries: Final[dict[Any, Event]] = {}
@@ -42,7 +42,7 @@ class Mirror:
         the watch has failed and listing the map again can fix that, starts a new watch. Otherwise raises the
         watch's error, and the next call starts a new watch."""
         if self._inbox is None:
-            self._inbox, self.began_at = _Inbox(self.client, self.source, self._wake), time.time()
+            self._inbox, self.began_at = _Inbox(self._client, self._source, self._wake), time.time()
         inbox = self._inbox
         try:
             events = inbox.take()

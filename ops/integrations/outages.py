@@ -19,9 +19,9 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
-from quorate.ops.integrations.clients import is_replaced
 from quorate.primitives.errors import (
     ClientClosed,
+    ClusterMismatch,
     OutcomeUnknown,
     Overloaded,
     SessionClosing,
@@ -29,13 +29,11 @@ from quorate.primitives.errors import (
     Unavailable,
 )
 from quorate.primitives.process_local import ProcessLocal
-from quorate.router.blocking.client import is_refused
+from quorate.router.blocking.client import get_cluster_mismatch, is_refused
 from quorate.router.blocking.handles_generated import Client
 from quorate.router.blocking.waits import this_thread
 from quorate.router.session.network.node_requests import format_unreachable
 
-TRANSIENT: Final = (OutcomeUnknown, Overloaded, SessionClosing, SessionLost, TimeoutError, Unavailable)
-"""Errors after which the same call may succeed."""
 CONNECT_S: Final = 4.0
 """The default of Celery's ``broker_connection_timeout``."""
 TIMEOUTS_IF_REFUSED: Final = 0.5
@@ -49,6 +47,13 @@ logger: Final = logging.getLogger("quorate.outages")
 
 class ClusterDown(TimeoutError):
     """The cluster is down. A write that raises it may have taken effect."""
+
+
+def is_outage(error: BaseException) -> bool:
+    """Whether an integration may retry after ``error``, or ignore it. ``ClusterMismatch`` derives from
+    ``Unavailable``, but it never ends, so the user must see it."""
+    kinds = (OutcomeUnknown, Overloaded, SessionClosing, SessionLost, TimeoutError, Unavailable)
+    return isinstance(error, kinds) and not isinstance(error, ClusterMismatch)
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +103,9 @@ class OutageDetector:
         def check(*, is_slow: bool = True) -> None:
             if is_slow:
                 self.ask()
+            if (mismatch := get_cluster_mismatch(self._client)) is not None:
+                self.ask()  # The client's own cluster may come back.
+                raise mismatch  # The probe waits for the next connection, which would look like an outage.
             if down_reason := self.down_reason(connect_s):
                 raise error(down_reason)
 
@@ -134,16 +142,14 @@ def retry_in_background(
     def start() -> None:
         try:
             client.submit(method, *arguments, **options).add_done_callback(finish)
-        except ClientClosed:  # The process exits, or the client is replaced. Its session has ended.
+        except ClientClosed:  # The process exits. Its session has ended.
             on_done(None)
 
     def finish(call: Future[Any]) -> None:
         error = call.exception()
         if error is None:
             on_done(call.result())
-        elif is_replaced(client):  # The call's target is gone with the old cluster.
-            on_done(None)
-        elif isinstance(error, TRANSIENT):
+        elif is_outage(error):
             logger.warning("%s() failed and is repeated: %s", method.__name__, error)
             call_later(RETRY_SECONDS, start)
         else:

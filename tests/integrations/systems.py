@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from celery import Celery
+from celery.bin.celery import celery as celery_command
 from celery.exceptions import Reject
 
 import quorate.celery  # noqa: F401
@@ -55,6 +56,7 @@ def make_app(settings: dict[str, Any]) -> Any:
 
     @app.task(name="send_when_told", shared=False)
     def send_when_told() -> Any:
+        app.AsyncResult("any").ready()  # The pool's process has its own client, which connects now.
         note("began")
         wait_until(lambda: "send" in Path(settings["ledger"]).read_text())
         return echo.delay(1).id
@@ -175,4 +177,5 @@ class Redis(System):
 
 
 if __name__ == "__main__":
-    make_app(json.loads(os.environ["SHOP"])).worker_main(sys.argv[1:])
+    shop = make_app(json.loads(os.environ["SHOP"]))
+    celery_command(["-A", "__main__:shop", *sys.argv[1:]])  # `worker_main` would discard the exit code.

@@ -56,7 +56,7 @@ def test_values_come_back_as_they_were_set(cache: Cache) -> None:
     ],
 )
 def test_each_of_djangos_forms_of_a_location_names_one_cluster(location: Any) -> None:
-    assert Cache(location, {})._large.current()[0] is shared_client("quorate://a:1,b:2/shop", {})
+    assert Cache(location, {})._get_large().client is shared_client("quorate://a:1,b:2/shop", {})
 
 
 @pytest.mark.parametrize(

@@ -1,28 +1,30 @@
-"""Each tool goes on when a cluster with new data takes the addresses of its own, as after `quorate dev`."""
+"""No integration follows a cluster with new data that takes its addresses, as after `quorate dev`."""
 
 from __future__ import annotations
 
+import asyncio
 import os
 import subprocess
 import sys
-import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
-from datetime import UTC, datetime, timedelta
+from contextlib import ExitStack, suppress
+from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, Final
 from uuid import uuid4
 
 import pytest
-from apscheduler.events import EVENT_JOB_EXECUTED
-from apscheduler.schedulers.background import BackgroundScheduler
 from celery import chord
+from kombu.exceptions import OperationalError
 
 import quorate.blocking
 import quorate.celery
-from quorate import ClientClosed
-from quorate.django import Cache
+from quorate import ClusterMismatch
+from quorate.apscheduler import JobStore
+from quorate.django import Cache, LockedCommand
+from quorate.ops.integrations.celery.flower import Broker
 from quorate.ops.integrations.clients import shared_client
 from quorate.testing import cluster
 from tests.helpers.database_beat import APP, SCHEDULE, SETTINGS
@@ -32,169 +34,232 @@ from tests.integrations.systems import System
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("scenarios")]
 
+REMEDY: Final = "restart the program"
+
 Check = Callable[[], object]
-"""Fails unless a running tool works, in a cluster that it finds empty."""
+"""Fails unless a tool, which has used the previous cluster, reports the mismatch and its remedy."""
 
 
 class Development(System):
     """A cluster that restarts without its data."""
 
-    def __init__(self, folder: Path, stack: ExitStack) -> None:
+    def __init__(self, folder: Path, stack: ExitStack, monkeypatch: pytest.MonkeyPatch) -> None:
         super().__init__(folder, stack)
+        self.monkeypatch = monkeypatch
         self._port, self._running = free_port(1), stack.enter_context(ExitStack())
         self.url = f"quorate://127.0.0.1:{self._port}/{uuid4().hex}"
         self.restart()
-        stack.callback(lambda: shared_client(self.url, {}).close())
+        self.client = shared_client(self.url, {})
+        stack.callback(self.client.close)
 
     def restart(self) -> None:
         self._running.close()
         self._running.enter_context(cluster(1, groups=2, port=self._port))
 
-    def start(self, *arguments: str, **options: Any) -> None:
-        process = self.stack.enter_context(subprocess.Popen([sys.executable, *arguments], **options))
+    def start(self, *arguments: str, **options: Any) -> Any:
+        """Starts Python. The process's ``log`` is a path."""
+        log = self.folder / uuid4().hex
+        with log.open("wb") as out:
+            process: Any = subprocess.Popen([sys.executable, *arguments], stdout=out, stderr=out, **options)
+        process.log = log
+        self.stack.enter_context(process)
         self.stack.callback(process.kill)
+        return process
 
 
-def cache(system: Development) -> Check:
-    entries = Cache(system.url, {"OPTIONS": {"call_timeout": GUARD_S}})
+def raises(*calls: Callable[[], object]) -> Check:
+    """Makes each call now. In the new cluster, each must raise every time."""
+
+    def has_noticed() -> bool:
+        try:
+            with suppress(TimeoutError, OperationalError):  # The outage may not be over for the client.
+                calls[0]()
+        except ClusterMismatch:
+            return True
+        return False
 
     def check() -> None:
-        assert entries.get_many(key for key in ["visits"]) == {}
-        assert entries.add("visits", 1)
-        assert entries.incr("visits") == 2
+        wait_until(has_noticed)
+        for call in calls * 2:
+            with pytest.raises(ClusterMismatch, match=REMEDY):
+                call()
+
+    for call in calls:
+        call()
+    return check
+
+
+def exits(*processes: Any) -> Check:
+    def check() -> None:
+        for process in processes:
+            wait_until(lambda process=process: process.poll() is not None, state=process.log.read_text)
+            assert (process.returncode, REMEDY in process.log.read_text()) == (1, True)
 
     return check
+
+
+def cache(system: Development, **options: Any) -> Check:
+    entries = Cache(system.url, {"OPTIONS": {"call_timeout": GUARD_S, **options}})
+    return raises(partial(entries.set, "visits", 1), partial(entries.get, "visits"), entries.clear)
+
+
+def locked_command(system: Development) -> Check:
+    class Command(LockedCommand):
+        def handle(self, **options: Any) -> None:
+            """Only takes the lock."""
+
+    settings = SimpleNamespace(QUORATE_URL=system.url)
+    system.monkeypatch.setattr("quorate.ops.integrations.django.settings", settings)
+    return raises(partial(Command().execute, force_color=False, no_color=True, skip_checks=True))
 
 
 def job_store(system: Development) -> Check:
-    """One scheduler only sleeps, and must hear of a job that another one adds."""
-    runner, program, ran = BackgroundScheduler(), BackgroundScheduler(), threading.Semaphore(0)
-    runner.add_listener(lambda _: ran.release(), EVENT_JOB_EXECUTED)
-    for scheduler, options in ((runner, {"name": "runner"}), (program, {})):
-        scheduler.add_jobstore("quorate", url=system.url, **options)
-        system.stack.callback(lambda options=options: shared_client(system.url, options).close())
-        scheduler.start(paused=scheduler is program)
-        system.stack.callback(scheduler.shutdown)
-
-    def check() -> None:
-        now = datetime.now(UTC)
-        program.add_job("builtins:int", "interval", days=1, next_run_time=now, misfire_grace_time=None)
-        assert ran.acquire(timeout=GUARD_S)
-
-    return check
+    store = JobStore(system.url)
+    return raises(store.get_all_jobs, partial(store.lookup_job, "report"), store.remove_all_jobs)
 
 
-def tasks(system: Development, pool: str = "prefork", **settings: Any) -> Check:
-    app = system.app(**settings)
-    system.worker("--without-mingle", "--pool", pool)
+def sleeping_scheduler(system: Development) -> Check:
+    """It belongs to a program that has other work, so it logs an error, and does not exit."""
+    program = f"""if True:
+        import logging
+        from apscheduler.schedulers.blocking import BlockingScheduler
+        logging.basicConfig(level=logging.ERROR)
+        scheduler = BlockingScheduler()
+        scheduler.add_jobstore("quorate", url={system.url!r})
+        scheduler.add_job(print, args=["ran"], kwargs={{"flush": True}}, misfire_grace_time=None)
+        scheduler.start()
+    """
+    log = system.start("-c", program).log
+    wait_until(lambda: "ran" in log.read_text(), state=log.read_text)
+    return lambda: wait_until(lambda: REMEDY in log.read_text(), state=log.read_text)
+
+
+def sender(system: Development) -> Check:
+    app = system.app()
     echo = app.tasks["echo"]
+    return raises(
+        partial(echo.delay, 1),
+        partial(echo.apply_async, [1], countdown=3600),
+        chord([echo.s(2), echo.s(3)], echo.s()),
+        partial(app.control.ping, timeout=0.01),
+        partial(quorate.celery.waiting, app),
+        lambda: app.connection_for_write().ensure_connection().release(),
+    )
+
+
+def results(system: Development) -> Check:
+    result = system.app().AsyncResult("unfinished")
+    return raises(lambda: result.state, result.forget)
+
+
+def waiting_call(system: Development, **settings: Any) -> Check:
+    app = system.app(**settings)
+    thread = system.stack.enter_context(ThreadPoolExecutor(1))
+    waits: list[None] = []
+    waiting = thread.submit(
+        lambda: app.tasks["echo"].delay(1).get(GUARD_S, on_interval=lambda: waits.append(None))
+    )
+    wait_until(lambda: waits)
 
     def check() -> None:
-        assert echo.delay(1).get(GUARD_S) == 1
-        if not settings:
-            assert chord([echo.s(2), echo.s(3)], echo.s())().get(GUARD_S) == [2, 3]
-        assert quorate.celery.waiting(app) == []
-        wait_until(lambda: app.control.ping(limit=1))
+        with pytest.raises(ClusterMismatch, match=REMEDY):
+            waiting.result()
 
     return check
+
+
+def timetable(system: Development) -> Check:
+    entries = quorate.celery.Scheduler.timetable(system.app())
+    return raises(partial(entries.put, "poll", "echo", every=60), entries.entries, entries.missed)
+
+
+def flower(system: Development) -> Check:
+    broker = Broker(system.url, {})
+    return raises(lambda: asyncio.run(broker.queues(["celery"])))
+
+
+def worker(system: Development, pool: str) -> Check:
+    app = system.app()
+    process = system.worker("--without-mingle", "--pool", pool)
+    assert app.tasks["echo"].delay(1).get(GUARD_S) == 1
+    return exits(process)
+
+
+def busy_worker(system: Development) -> Check:
+    """Its task sends another task after the restart."""
+    app = system.app(task_acks_late=True, worker_prefetch_multiplier=1)
+    process = system.worker("--without-mingle", "--concurrency", "1")
+    app.tasks["send_when_told"].delay()
+    wait_until(lambda: "began" in system.ledger.read_text())
+
+    def check() -> None:
+        system.ledger.write_text("send")
+        exits(process)()
+
+    return check
+
+
+def start_beats(system: Development, *arguments: str, **options: Any) -> Check:
+    """One beat sends, and one waits for the lock."""
+    beats = [system.start(*arguments, **options) for _ in range(2)]
+    wait_until(lambda: system.client.lock("celery beat").waiting(), state=beats[0].log.read_text)
+    wait_until(system.client.work_queue("celery/queue/celery").size)
+    return exits(*beats)
 
 
 def beat(system: Development) -> Check:
-    """The entry ``daily`` is due at the start, and must not run again in a cluster that has no last runs."""
-    app = system.app(result_expires=None)
-    timetable = quorate.celery.Scheduler.timetable(app)
-    before = (datetime.now(UTC) - timedelta(days=2)).timestamp()
-    system.start(
-        "-c",
-        f"""if True:
-        from datetime import UTC, datetime
+    system.app(beat_schedule={"poll": {"task": "echo", "schedule": 0.2, "args": [0]}})
+    program = f"""if True:
         from tests.integrations.systems import make_app
-        daily = {{"task": "echo", "schedule": 86_400, "last_run_at": datetime.fromtimestamp({before}, UTC)}}
-        schedule = {{"daily": {{**daily, "args": [0], "options": {{"queue": "daily"}}}}}}
-        make_app({{**{system.settings}, "beat_schedule": schedule}}).start(["beat", "-S", "quorate"])
-    """,
-        cwd=ROOT,
-    )
-    daily_runs = iter([1, 0, 0])
-
-    def check() -> None:
-        timetable.put("poll", "echo", every=0.2, args=[1])
-        wait_until(lambda: timetable.client.work_queue("celery/queue/celery").size() > 1)
-        assert timetable.client.work_queue("celery/queue/daily").size() == next(daily_runs)
-        assert [run for run in timetable.missed() if run.reason != "skipped"] == []
-
-    return check
+        make_app({system.settings}).start(["beat", "-S", "quorate"])
+    """
+    return start_beats(system, "-c", program, cwd=ROOT)
 
 
 def database_beat(system: Development) -> Check:
     pytest.importorskip("django_celery_beat")
     (system.folder / "settings.py").write_text(SETTINGS)
     (system.folder / "shop.py").write_text(APP.replace("memory://", system.url))
-    variables = {**os.environ, "DJANGO_SETTINGS_MODULE": "settings"}
-    subprocess.run([sys.executable, "-c", SCHEDULE], cwd=system.folder, env=variables, check=True)
+    options: dict[str, Any] = {
+        "cwd": system.folder,
+        "env": os.environ | {"DJANGO_SETTINGS_MODULE": "settings"},
+    }
+    subprocess.run([sys.executable, "-c", SCHEDULE], **options, check=True)
     scheduler = "quorate.celery:DatabaseScheduler"
-    system.start("-m", "celery", "-A", "shop", "beat", "-S", scheduler, cwd=system.folder, env=variables)
-
-    def check() -> None:
-        with quorate.blocking.connect(system.url) as client:
-            wait_until(lambda: client.work_queue("celery/queue/celery").size())
-            assert client.lock("celery beat").holder() is not None
-
-    return check
+    return start_beats(system, "-m", "celery", "-A", "shop", "beat", "-S", scheduler, **options)
 
 
 TOOLS: Final[dict[str, Callable[[Development], Check]]] = {
     "cache": cache,
+    "cache with outage_is_miss": partial(cache, outage_is_miss=True),
+    "locked command": locked_command,
     "job store": job_store,
-    "prefork worker": tasks,
-    "threads worker": lambda system: tasks(system, "threads"),
-    "rpc results": lambda system: tasks(system, "solo", result_backend="rpc://"),
+    "sleeping scheduler": sleeping_scheduler,
+    "sender": sender,
+    "results": results,
+    "waiting for a result": waiting_call,
+    "waiting for an rpc result": partial(waiting_call, result_backend="rpc://"),
+    "timetable": timetable,
+    "flower": flower,
+    "prefork worker": partial(worker, pool="prefork"),
+    "threads worker": partial(worker, pool="threads"),
+    "solo worker": partial(worker, pool="solo"),
+    "busy worker": busy_worker,
     "beat": beat,
     "database beat": database_beat,
 }
 
 
 @pytest.fixture
-def system(tmp_path: Path) -> Iterator[Development]:
+def system(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Development]:
     with ExitStack() as stack:
-        yield Development(tmp_path, stack)
+        yield Development(tmp_path, stack, monkeypatch)
 
 
 @pytest.mark.parametrize("tool", TOOLS)
-def test_a_running_tool_goes_on_in_each_new_cluster(system: Development, tool: str) -> None:
+def test_a_running_tool_reports_a_new_cluster_and_leaves_it_empty(system: Development, tool: str) -> None:
     check = TOOLS[tool](system)
-    check()
-    for _ in range(2):
-        system.restart()
-        check()
-
-
-def test_the_replaced_client_is_closed_and_threads_share_one_new_client(system: Development) -> None:
-    entries, old = Cache(system.url, {}), shared_client(system.url, {})
-    entries.set("visits", 1)
     system.restart()
-
-    def client_after_a_call(_: int) -> object:
-        assert entries.get("visits") is None
-        return shared_client(system.url, {})
-
-    with ThreadPoolExecutor(8) as threads:
-        (new,) = set(threads.map(client_after_a_call, range(8)))
-    assert new is not old
-    with pytest.raises(ClientClosed, match="another cluster"):
-        old.exists("visits")
-    wait_until(lambda: not old._sessions.thread._thread.is_alive())
-
-
-def test_a_task_that_runs_through_the_restart_returns_its_result_to_the_call_that_waits(
-    system: Development,
-) -> None:
-    app = system.app(task_acks_late=True, worker_prefetch_multiplier=1)
-    system.worker("--without-mingle", "--concurrency", "1")
-    result = app.tasks["send_when_told"].delay()
-    wait_until(lambda: "began" in system.ledger.read_text())
-    with ThreadPoolExecutor(1) as thread:
-        waiting = thread.submit(result.get, GUARD_S)
-        system.restart()
-        system.ledger.write_text("send")
-        assert app.AsyncResult(waiting.result()).get(GUARD_S) == 1
+    check()
+    with quorate.blocking.connect(system.url) as client:
+        assert list(client.primitives()) == []

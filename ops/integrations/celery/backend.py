@@ -38,7 +38,7 @@ from quorate.ops.integrations.celery.results.retries import (
     logger,
 )
 from quorate.ops.integrations.celery.results.waiting import KeyWatcher
-from quorate.ops.integrations.clients import SharedHandles, check_options, suppress_if_replaced, time_to_live
+from quorate.ops.integrations.clients import check_options, make_getter, time_to_live
 from quorate.ops.integrations.outages import default_timeout, outage_of
 from quorate.ops.integrations.parts import LargeMap
 from quorate.primitives.errors import TooLarge
@@ -150,7 +150,7 @@ class Backend(BaseKeyValueStoreBackend):
         settings = app.conf.result_backend_transport_options
         try:
             self._options: Final = read_options(settings)
-            self._large: Final = SharedHandles(url, settings, partial(LargeMap, name=self._options.map))
+            self._get_large: Final = make_getter(url, settings, partial(LargeMap, name=self._options.map))
         except (TypeError, ValueError, TooLarge) as error:
             raise ImproperlyConfigured(f"Quorate's result backend: {error}") from error
         super().__init__(app, url=url, expires=expires, **kwargs)
@@ -159,7 +159,7 @@ class Backend(BaseKeyValueStoreBackend):
         self._chord_ttl: Final = self._ttl_of("result_chord_expires")
         self._heeds_outages: Final = "call_timeout" not in settings
         self._insist: Final = partial(call_with_retries, self._options.store_timeout)
-        self._chords: Final = SharedHandles(url, settings, self._open_chords)
+        self._get_chords: Final = make_getter(url, settings, self._open_chords)
         self._thread: Final = _LastStored()
 
     def _open_chords(self, client: Client) -> Chords:
@@ -206,9 +206,8 @@ class Backend(BaseKeyValueStoreBackend):
     def _ask(self, method: Callable[..., Any], /, *arguments: Any, **options: Any) -> Any:
         """Calls a method of ``LargeMap`` for an application that is waiting for the answer. Retries until
         ``call_timeout`` expires."""
-        return self._large.call(
-            lambda large: self._ask_through(large.client, method, large, *arguments, **options)
-        )
+        large = self._get_large()
+        return self._ask_through(large.client, method, large, *arguments, **options)
 
     def _ask_through(
         self, client: Client, method: Callable[..., Any], /, *arguments: Any, **options: Any
@@ -236,9 +235,7 @@ class Backend(BaseKeyValueStoreBackend):
 
     def delete(self, key: str) -> None:
         """Removes a payload."""
-        self._large.call(self._delete, key)
-
-    def _delete(self, large: LargeMap, key: str) -> None:
+        large = self._get_large()
         call = partial(self._ask_through, large.client)
         while (entry := call(large.map.entry, key)) is not None:
             if (payload := call(large.resolve, key, entry.value)) is not None:
@@ -259,7 +256,7 @@ class Backend(BaseKeyValueStoreBackend):
         match meta:
             case {"group_id": group_id, "task_id": task_id, "status": state} if state in states.READY_STATES:
                 key = self.get_key_for_chord(group_id)
-                if self._chords.call(Chords.is_running, key):
+                if self._get_chords().is_running(key):
                     ttl = with_slack(self._chord_ttl)
                     self._ask(LargeMap.put, forgotten_key(key, task_id), payload, ttl=ttl)
 
@@ -328,7 +325,7 @@ class Backend(BaseKeyValueStoreBackend):
             with large.prepare_value(key, payload, ttl, timeout=timeout) as value:
                 return self._put(large, key, previous, value, ttl)
 
-        is_stored = self._large.call(partial(self._insist, put))
+        is_stored = self._insist(put, self._get_large())
         last.key, last.state, last.is_stored = key, state, is_stored
         last.payload = payload if is_stored and is_small and state != states.SUCCESS else None
 
@@ -431,37 +428,31 @@ class Backend(BaseKeyValueStoreBackend):
         next_tick, tick_count = start + interval, 0
         limit = math.inf if timeout is None else timeout
         first_limit = max(limit, FIRST_READ_SECONDS) if limit > 0 else POLL_READ_SECONDS
-        while ids:
-            client, large = self._large.current()
-            with (
-                suppress_if_replaced(client),
-                KeyWatcher(client, large.map, ids, self._options.watches) as keys,
-            ):
-                while not keys.is_finished:
-                    now = time.monotonic()
-                    deadline = start + (limit if keys.has_read else first_limit)
-                    if now >= deadline:
-                        raise WaitTimeout("The operation timed out.")
-                    if now >= next_tick:
-                        next_tick, tick_count = now + interval, tick_count + 1
-                        if max_iterations and tick_count >= max_iterations and keys.has_read:
-                            return
-                        if on_interval is not None:
-                            # The callback reads the parent tasks of a chain, which can fail in an outage.
-                            with suppress(BackendDown):
-                                on_interval()
-                    for key, stored_value in keys.changes(min(next_tick, deadline) - now):
-                        payload = self._whole(
-                            large, key, stored_value, None if timeout is None else first_limit
-                        )
-                        if payload is None:
-                            continue
-                        meta = self.decode_result(payload)
-                        if on_message is not None:
-                            on_message(meta)
-                        if meta["status"] in READY_STATES:
-                            keys.mark_finished(key)
-                            yield ids.pop(key), meta
+        large = self._get_large()
+        with KeyWatcher(large.client, large.map, ids, self._options.watches) as keys:
+            while not keys.is_finished:
+                now = time.monotonic()
+                deadline = start + (limit if keys.has_read else first_limit)
+                if now >= deadline:
+                    raise WaitTimeout("The operation timed out.")
+                if now >= next_tick:
+                    next_tick, tick_count = now + interval, tick_count + 1
+                    if max_iterations and tick_count >= max_iterations and keys.has_read:
+                        return
+                    if on_interval is not None:
+                        # The callback reads the parent tasks of a chain, which can fail in an outage.
+                        with suppress(BackendDown):
+                            on_interval()
+                for key, stored_value in keys.changes(min(next_tick, deadline) - now):
+                    payload = self._whole(large, key, stored_value, None if timeout is None else first_limit)
+                    if payload is None:
+                        continue
+                    meta = self.decode_result(payload)
+                    if on_message is not None:
+                        on_message(meta)
+                    if meta["status"] in READY_STATES:
+                        keys.mark_finished(key)
+                        yield ids[key], meta
 
     def _whole(self, large: LargeMap, key: str, stored_value: Any, seconds: float | None) -> Any:
         """Returns the full payload for a stored value, and fetches its parts if it is large. Raises Celery's
@@ -477,15 +468,15 @@ class Backend(BaseKeyValueStoreBackend):
         """Stores a chord before Celery sends its header tasks. If the header is a generator, this method
         consumes it now. Otherwise the tasks would get different ids when Celery sends them."""
         group_id, results = header_result_args
-        self._chords.call(Chords.begin, self.get_key_for_chord(group_id), shape_of(results))
+        self._get_chords().begin(self.get_key_for_chord(group_id), shape_of(results))
 
     def set_chord_size(self, group_id: str, chord_size: int) -> None:
         """Stores the size of a header. Celery calls it before it sends the last task."""
-        self._chords.call(Chords.set_size, self.get_key_for_chord(group_id), chord_size)
+        self._get_chords().set_size(self.get_key_for_chord(group_id), chord_size)
 
     def add_to_chord(self, chord_id: str, result: Any) -> None:
         """Adds a task to a running chord. The body gets its result after those of the header."""
-        self._chords.call(Chords.add, self.get_key_for_chord(chord_id), shape_of([result]))
+        self._get_chords().add(self.get_key_for_chord(chord_id), shape_of([result]))
 
     def on_chord_part_return(self, request: Any, state: str, result: Any, **kwargs: Any) -> None:
         """Counts one finished task of a chord's header. When all header tasks have finished, sends the
@@ -501,7 +492,7 @@ class Backend(BaseKeyValueStoreBackend):
         if (self._thread.key, self._thread.state) != (self.get_key_for_task(request.id), state):
             store(ignored_key(chord_key, request.id))  # The body needs even an ignored result.
         if not self._thread.is_stored:
-            self._chords.call(Chords.save_result_copy, chord_key, request.id, store)
+            self._get_chords().save_result_copy(chord_key, request.id, store)
         self._count(request)
 
     def count_if_succeeded(self, request: Any, *, is_skipped: bool = True) -> None:
@@ -517,7 +508,7 @@ class Backend(BaseKeyValueStoreBackend):
     def _count(self, request: Any) -> None:
         """Counts a finished task of a chord's header, and sends the chord's body if it was the last task."""
         key = self.get_key_for_chord(request.group)
-        self._chords.call(Chords.count, key, request.id, partial(self._send_body, request))
+        self._get_chords().count(key, request.id, partial(self._send_body, request))
 
     def _send_body(self, request: Any, run: int, header: Shape | None) -> None:
         body = maybe_signature(request.chord, app=self.app)
@@ -539,7 +530,7 @@ class Backend(BaseKeyValueStoreBackend):
             raise ChordError(f"chord {group_id} expired before its header finished: {remedy}")
         ids = list(ids_in(header))
         metas: dict[str, Meta] = {}
-        for key_of in self._chords.call(Chords.result_key_functions, self.get_key_for_chord(group_id), run):
+        for key_of in self._get_chords().result_key_functions(self.get_key_for_chord(group_id), run):
             metas |= self._finished({key_of(one): one for one in ids if one not in metas})
 
         def result_of(part: str | Shape) -> Any:
@@ -558,9 +549,7 @@ class Backend(BaseKeyValueStoreBackend):
     def _finished(self, ids_by_key: dict[str, str]) -> dict[str, Meta]:
         """Reads the tasks in ``ids_by_key``, which maps keys to task ids. Returns the records of the finished
         tasks, by task id."""
-        payloads = (
-            self._large.call(partial(self._insist, LargeMap.get_many), ids_by_key) if ids_by_key else {}
-        )
+        payloads = self._insist(self._get_large().get_many, ids_by_key) if ids_by_key else {}
         try:
             metas = {ids_by_key[str(key)]: self.decode_result(payload) for key, payload in payloads.items()}
         except Exception as error:

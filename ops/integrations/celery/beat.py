@@ -33,7 +33,6 @@ from quorate.ops.integrations.celery.timetable import (
     check_name,
     parse_periodic,
 )
-from quorate.ops.integrations.clients import is_replaced
 from quorate.ops.integrations.mirror import Mirror
 from quorate.primitives.errors import ClientClosed, Compacted, Deleted, QuorateError, Retry
 from quorate.primitives.types.kv.handle_steps import Check, Put, Remove
@@ -85,9 +84,9 @@ class Scheduler(AtMostOnceScheduler):
 
     def __init__(self, app: Any, *args: Any, **kwargs: Any) -> None:
         self._timetable: Final = Timetable(app, CALL_TIMEOUT_S)
-        self._stored = self._timetable.stored
+        self._stored: Final = self._timetable.stored
         self._woken: Final = threading.Event()
-        self._mirror = Mirror(self._stored.client, self._stored.entries, self._woken.set)
+        self._mirror: Final = Mirror(self._stored.client, self._stored.entries, self._woken.set)
         self._asking: Future[Grant] | None = None
         self._grant: Grant | None = None
         self._fence = 0
@@ -147,8 +146,6 @@ class Scheduler(AtMostOnceScheduler):
     def _lead_and_send_due(self) -> float:
         """Acquires the lock if needed, and sends the runs that are due. Returns the seconds until there is
         more to do."""
-        if is_replaced(self._stored.client):
-            self._start_over()
         try:
             self._confirm(CALL_TIMEOUT_S)
             if self._grant is None and not self._take_over():
@@ -159,23 +156,11 @@ class Scheduler(AtMostOnceScheduler):
             logger.warning("beat: lost the lock %r, and waits for it again", self._stored.lock.name)
         except (QuorateError, TimeoutError) as error:
             is_final = isinstance(error, QuorateError) and error.retry is Retry.NEVER
-            if is_final and not (isinstance(error, Compacted | Deleted) or is_replaced(self._stored.client)):
+            if is_final and not isinstance(error, Compacted | Deleted):
                 raise
             logger.warning("beat: a call to the cluster failed, so it asks for the lock again: %r", error)
         self._resign()
         return TICK_S
-
-    def _start_over(self) -> None:
-        """Switches to a new cluster that has replaced the previous one at the same addresses. The new cluster
-        has no record of the last runs. So each entry's schedule restarts from now, to avoid repeating its
-        last run."""
-        self._resign()
-        self._disconnect()
-        self._stored = self._timetable.stored
-        self._mirror = Mirror(self._stored.client, self._stored.entries, self._woken.set)
-        self._added.clear()
-        for name, entry in list(self.data.items()):
-            self.data[name] = copy_entry(entry, last_run_at=entry.default_now())
 
     # --- Being the sender -----------------------------------------------------------------------------
 

@@ -14,8 +14,8 @@ from kombu.exceptions import OperationalError
 
 from quorate.ops.integrations.celery.sending import AtMostOnceScheduler
 from quorate.ops.integrations.celery.timetable import Timetable
-from quorate.ops.integrations.clients import is_replaced
-from quorate.ops.integrations.outages import TRANSIENT
+from quorate.ops.integrations.outages import is_outage
+from quorate.primitives.errors import QuorateError
 from quorate.router.blocking.handles_generated import Grant
 
 TICK_S: Final = 1.0
@@ -39,7 +39,7 @@ class DatabaseScheduler(AtMostOnceScheduler, schedulers.DatabaseScheduler):
 
     def __init__(self, app: Any, *args: Any, **kwargs: Any) -> None:
         self._timetable: Final = Timetable(app)
-        self._stored = self._timetable.stored
+        self._stored: Final = self._timetable.stored
         self._asking: Future[Grant] | None = None
         self._grant: Grant | None = None
         self._sent: Final[dict[Any, Any]] = {}
@@ -47,8 +47,6 @@ class DatabaseScheduler(AtMostOnceScheduler, schedulers.DatabaseScheduler):
 
     def tick(self, *args: Any, **kwargs: Any) -> Any:
         """Sends the due entries if this beat holds the lock. Otherwise waits briefly for the lock."""
-        if is_replaced(self._stored.client):
-            self._stored, self._asking, self._grant = self._timetable.stored, None, None
         if self._grant is not None and not self._grant.lost:
             return super().tick(*args, **kwargs)
         lock = self._stored.lock
@@ -61,7 +59,9 @@ class DatabaseScheduler(AtMostOnceScheduler, schedulers.DatabaseScheduler):
                 self._grant = lock_request.result()
                 self._read_anew()
                 logger.info("beat: has the lock %r, and sends from now on", lock.name)
-        except TRANSIENT as error:
+        except (QuorateError, TimeoutError) as error:
+            if not is_outage(error):
+                raise
             logger.warning("beat: asks for the lock again: %r", error)
             return TICK_S
         return 0
@@ -87,7 +87,9 @@ class DatabaseScheduler(AtMostOnceScheduler, schedulers.DatabaseScheduler):
             ):
                 return state
             self._read_anew()
-        except (*TRANSIENT, DatabaseError, OperationalError) as error:
+        except (QuorateError, TimeoutError, DatabaseError, OperationalError) as error:
+            if isinstance(error, QuorateError) and not is_outage(error):
+                raise
             logger.warning("beat: sends %r later: %r", entry.name, error)
         return schedstate(is_due=False, next=TICK_S)
 
@@ -115,5 +117,5 @@ class DatabaseScheduler(AtMostOnceScheduler, schedulers.DatabaseScheduler):
         if grant is not None:
             try:
                 grant.release(timeout=TICK_S)
-            except TRANSIENT as error:
+            except (QuorateError, TimeoutError) as error:
                 logger.warning("beat: cannot hand over, so the next waits for the session's end: %r", error)

@@ -8,8 +8,7 @@ from typing import Any, Final
 
 from quorate.ops.integrations.celery.broker.options import read_options
 from quorate.ops.integrations.celery.broker.topology import Topology, broker_outage
-from quorate.ops.integrations.clients import SharedHandles
-from quorate.router.blocking.handles_generated import Client
+from quorate.ops.integrations.clients import shared_client
 
 
 class Broker:
@@ -21,15 +20,15 @@ class Broker:
 
     def __init__(self, url: str, settings: Mapping[str, Any]) -> None:
         self._options: Final = read_options(settings)
-        self._shared: Final = SharedHandles(url, settings, lambda client: client)
+        self._client: Final = shared_client(url, settings)
 
     async def queues(self, names: Iterable[str]) -> list[dict[str, Any]]:
         """Returns each queue's message counts, under the field names that RabbitMQ uses."""
-        return await asyncio.to_thread(self._shared.call, self._count_messages, list(names))
+        return await asyncio.to_thread(self._count_messages, list(names))
 
-    def _count_messages(self, client: Client, names: list[str]) -> list[dict[str, Any]]:
-        topology, timeout = Topology(client, self._options), self._options.call_timeout
-        with broker_outage(client, self._options).fail_fast(None):
+    def _count_messages(self, names: list[str]) -> list[dict[str, Any]]:
+        topology, timeout = Topology(self._client, self._options), self._options.call_timeout
+        with broker_outage(self._client, self._options).fail_fast(None):
             stats_by_queue = {name: topology.work_queue(name).stats(timeout=timeout) for name in names}
         return [
             {

@@ -12,7 +12,7 @@ from quorate.ops.integrations.celery.broker.options import Options, read_options
 from quorate.ops.integrations.celery.broker.publishing import withhold_messages
 from quorate.ops.integrations.celery.broker.topology import Topology, broker_outage
 from quorate.ops.integrations.celery.transport import Transport
-from quorate.ops.integrations.clients import SharedHandles
+from quorate.ops.integrations.clients import shared_client
 from quorate.primitives.handles import steps
 from quorate.primitives.wire.together import split_name
 from quorate.router.blocking.handles_generated import Client
@@ -29,23 +29,19 @@ class WaitingTask:
     eta: datetime
 
 
-def _broker(app: Any) -> tuple[SharedHandles[Client], Options]:
+def _broker(app: Any) -> tuple[Client, Options]:
     """Returns the client and the options of an app's broker."""
     with app.connection_for_write() as connection:
         if not isinstance(connection.transport, Transport):
             raise ValueError(f"the broker is {connection.as_uri()}; set broker_url to a quorate:// URL")  # noqa: TRY004
         settings = connection.transport_options
-        return SharedHandles(read_url(connection), settings, lambda client: client), read_options(settings)
+        return shared_client(read_url(connection), settings), read_options(settings)
 
 
 def waiting(app: Any, queue: str | None = None) -> list[WaitingTask]:
     """Returns the tasks that wait for their ETA in ``queue``, or in all queues. This reads every message of
     those queues."""
-    shared, options = _broker(app)
-    return shared.call(_list_waiting, options, app, queue)
-
-
-def _list_waiting(client: Client, options: Options, app: Any, queue: str | None) -> list[WaitingTask]:
+    client, options = _broker(app)
     topology = Topology(client, options)
     with broker_outage(client, options).fail_fast(app.conf.broker_connection_timeout):
         waiting_tasks = []
@@ -68,8 +64,7 @@ def step(together: Any, signature: Any) -> steps.Step[int]:
     broker's option ``together``. Raises ValueError if the keys differ, and TooLarge if the message exceeds 1
     MiB."""
     app = signature.app
-    shared, options = _broker(app)
-    client, _ = shared.current()
+    client, options = _broker(app)
     if app.conf.task_always_eager:
         raise ValueError("task_always_eager would run the task outside the transaction; switch it off")
     is_client = not hasattr(together, "key")

@@ -21,7 +21,7 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from celery import schedules
 
-from quorate.ops.integrations.clients import SharedHandles, check_options, check_seconds, is_cluster_url
+from quorate.ops.integrations.clients import check_options, check_seconds, is_cluster_url, shared_client
 from quorate.primitives.wire.codec import as_builtins
 from quorate.router.blocking.handles_generated import Client, Kv, Lock, Map
 
@@ -111,7 +111,7 @@ class MissedRun:
 
 
 class BeatHandles:
-    """The handles of beat's lock and data in one cluster."""
+    """The handles of beat's lock and data."""
 
     def __init__(self, client: Client, name: str) -> None:
         self.client: Final = client
@@ -138,15 +138,11 @@ class Timetable:
         name = app.conf.get("beat_quorate_name", "celery beat")
         if not isinstance(name, str) or not name:
             raise ValueError(f"beat_quorate_name is {name!r}; give a text such as 'shop beat'")
-        self._shared: Final = SharedHandles(*_connection_settings(app.conf), partial(BeatHandles, name=name))
-
-    @property
-    def stored(self) -> BeatHandles:
-        """The handles of beat's lock and data, in the cluster that currently serves the URL's addresses.
+        self.stored: Final = BeatHandles(shared_client(*_connection_settings(app.conf)), name)
+        """The handles of beat's lock and data.
 
         :meta private:
         """
-        return self._shared.current()[1]
 
     @property
     def client(self) -> Client:
@@ -211,21 +207,21 @@ class Timetable:
         # Convert the value here. If the map rejected it, the error would suggest declaring a value type,
         # which is not possible for this map.
         value = as_builtins(asdict(entry))
-        self._shared.call(lambda stored: stored.entries.put(name, value, timeout=self._timeout))
+        self.stored.entries.put(name, value, timeout=self._timeout)
 
     def remove(self, name: str) -> bool:
         """Removes an entry that was added with :meth:`put`, and the record of its last run. Returns whether
         the entry existed."""
-        if not self._shared.call(lambda stored: stored.entries.remove(name, timeout=self._timeout)):
+        if not self.stored.entries.remove(name, timeout=self._timeout):
             return False
         if name not in self._app.conf.beat_schedule:
-            self._shared.call(lambda stored: stored.runs.remove(LAST + name, timeout=self._timeout))
+            self.stored.runs.remove(LAST + name, timeout=self._timeout)
         return True
 
     def entries(self) -> dict[str, Periodic]:
         """Returns the entries that were added with :meth:`put`. Skips invalid values; beat reports those in
         its log."""
-        items = self._shared.call(lambda stored: list(stored.entries.items(timeout=self._timeout)))
+        items = list(self.stored.entries.items(timeout=self._timeout))
         return {str(name): parse_periodic(value) for name, value in items if _is_entry(value)}
 
     def last_runs(self) -> dict[str, LastRun]:
@@ -239,11 +235,11 @@ class Timetable:
 
     def clear_missed(self) -> None:
         """Forgets all missed runs."""
-        self._shared.call(lambda stored: stored.runs.remove_range(prefix=MISSED, timeout=self._timeout))
+        self.stored.runs.remove_range(prefix=MISSED, timeout=self._timeout)
 
     def records(self, prefix: str) -> dict[str, dict[str, Any]]:
         """Returns the values stored under a key prefix, keyed by the rest of their keys."""
-        items = self._shared.call(lambda stored: list(stored.runs.prefix(prefix, timeout=self._timeout)))
+        items = list(self.stored.runs.prefix(prefix, timeout=self._timeout))
         return {str(key).removeprefix(prefix): cast("dict[str, Any]", value) for key, value in items}
 
 

@@ -39,10 +39,10 @@ from quorate.ops.integrations.celery.broker.connection import ConnectionState
 from quorate.ops.integrations.celery.broker.options import read_options, read_url
 from quorate.ops.integrations.celery.broker.topology import EXCHANGE_TYPES, broker_outage
 from quorate.ops.integrations.celery.patches import FLOWER_MODULE, patch_flower
-from quorate.ops.integrations.clients import SharedHandles, is_replaced
-from quorate.ops.integrations.outages import TRANSIENT, is_in_task
+from quorate.ops.integrations.clients import make_getter
+from quorate.ops.integrations.outages import is_in_task, is_outage
+from quorate.primitives.errors import QuorateError
 from quorate.primitives.version import VERSION
-from quorate.router.blocking.handles_generated import Client
 
 DRIVER: Final = "quorate"
 
@@ -112,7 +112,7 @@ class Transport(base.Transport):
         super().__init__(client, **options)
         self._url: Final = read_url(client)
         self._options: Final = read_options(client.transport_options)
-        self._cluster: Final = SharedHandles(self._url, client.transport_options, lambda cluster: cluster)
+        self._get_cluster: Final = make_getter(self._url, client.transport_options, lambda cluster: cluster)
         if _is_worker():  # A worker creates a transport before it starts its pool and its bootsteps.
             from quorate.ops.integrations.celery.broker import worker  # kombu works without Celery.
 
@@ -132,25 +132,22 @@ class Transport(base.Transport):
     def establish_connection(self) -> ConnectionState:
         """Returns a connection once a node has answered. Inside a Celery task it skips that check, because
         calls there wait through an outage."""
-        try:
-            return self._cluster.call(self._connect)
-        except TRANSIENT as error:
-            raise BrokerUnavailable(str(error)) from error
-
-    def _connect(self, cluster: Client) -> ConnectionState:
+        cluster = self._get_cluster()
         seconds, outage = self.client.connect_timeout, broker_outage(cluster, self._options)
-        if not is_in_task():
-            with outage.fail_fast(seconds):
-                cluster.reach(timeout=seconds or self._options.call_timeout)
+        try:
+            if not is_in_task():
+                with outage.fail_fast(seconds):
+                    cluster.reach(timeout=seconds or self._options.call_timeout)
+        except (QuorateError, TimeoutError) as error:
+            if not is_outage(error):
+                raise
+            raise BrokerUnavailable(str(error)) from error
         return ConnectionState(self.client, cluster, self._options, outage)
 
     def verify_connection(self, connection: ConnectionState) -> bool:
         """Returns whether the connection is still usable; if not, kombu opens a new one. It is unusable after
-        a connection error, after a fork, or if its client was replaced. In the last case, a connection with
-        consumers counts as usable until it has raised its error, because kombu's new connection would have no
-        consumers."""
-        is_outdated = not connection.inbox.sources and is_replaced(connection.cluster)
-        return not (connection.is_closed or connection.is_forked or is_outdated)
+        a connection error or a fork."""
+        return not (connection.is_closed or connection.is_forked)
 
     def close_connection(self, connection: ConnectionState) -> None:
         """Requeues the unacknowledged messages. The process's client stays open."""

@@ -272,7 +272,7 @@ class NodeRequests:
         error: Unavailable | None = None
         for call in self._unsent:
             if call.type == _REACH:
-                error = error or Unavailable(format_unreachable(self.failures))
+                error = error or self.mismatch or Unavailable(format_unreachable(self.failures))
                 self._dispatcher.context.finish(call, None, error)
         self._unsent = [call for call in self._unsent if not call.done]
 

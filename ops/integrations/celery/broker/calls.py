@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
 from kombu.exceptions import OperationalError
 
-from quorate.ops.integrations.outages import TRANSIENT, is_in_task
+from quorate.ops.integrations.outages import is_in_task, is_outage
+from quorate.primitives.errors import QuorateError
 from quorate.primitives.process_local import ProcessLocal
 
 logger: Final = logging.getLogger("quorate.celery.broker")
@@ -37,11 +38,13 @@ def register_event_loop_thread() -> None:
 
 
 @contextmanager
-def as_connection_errors(is_final: Callable[[], bool] = lambda: False) -> Iterator[None]:
+def as_connection_errors(*, is_final: bool = False) -> Iterator[None]:
     """Re-raises the block's transient errors as connection errors, because kombu would mistake a TimeoutError
-    for an idle queue. If ``is_final()`` is true, raises ``BrokerGone``, which kombu does not retry."""
+    for an idle queue. If ``is_final`` is true, raises ``BrokerGone``, which kombu does not retry."""
     try:
         yield
-    except (*TRANSIENT, BrokerUnavailable) as error:
+    except (QuorateError, TimeoutError, BrokerUnavailable) as error:
+        if not (is_outage(error) or isinstance(error, BrokerUnavailable)):
+            raise
         is_in_loop = threading.get_ident() in (_event_loop_threads.get() or ()) and not is_in_task()
-        raise (BrokerGone if is_in_loop or is_final() else BrokerUnavailable)(str(error)) from error
+        raise (BrokerGone if is_in_loop or is_final else BrokerUnavailable)(str(error)) from error

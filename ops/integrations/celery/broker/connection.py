@@ -30,10 +30,9 @@ from quorate.ops.integrations.celery.broker.topology import (
     keeper_of,
 )
 from quorate.ops.integrations.chores import Chore
-from quorate.ops.integrations.clients import is_replaced
 from quorate.ops.integrations.outages import OutageDetector, call_later
 from quorate.ops.integrations.parts import parts_of
-from quorate.primitives.errors import ClientClosed
+from quorate.primitives.errors import ClientClosed, ClusterMismatch
 from quorate.primitives.handles.handle import LeaseState
 from quorate.primitives.process_local import ProcessLocal
 from quorate.router.blocking.handles_generated import Client
@@ -117,11 +116,10 @@ class ConnectionState:
     def guard_calls(self, exchange: str = "") -> Iterator[None]:
         """Wraps a block that calls the cluster on behalf of ``exchange``. Raises a connection error while the
         cluster is down."""
-
-        def is_final() -> bool:  # Retry if the client was replaced: kombu's reconnect fixes that.
-            return is_for_commands(exchange) and not is_replaced(self.cluster)
-
-        with as_connection_errors(is_final), self._outage.fail_fast(self.client.connect_timeout):
+        with (
+            as_connection_errors(is_final=is_for_commands(exchange)),
+            self._outage.fail_fast(self.client.connect_timeout),
+        ):
             yield
 
     def read_parts(self, reference: bytes) -> Any:
@@ -201,9 +199,6 @@ class ConnectionState:
         """Fails the connection if any of its unacknowledged messages were lost with the session. The check
         repeats until the session is connected again. That is necessary because the session has one lease in
         each Raft group, but reports only the first lost lease."""
-        if is_replaced(self.cluster):
-            self.inbox.fail(BrokerUnavailable("another cluster has taken the broker's addresses"))
-            return
         if self._session_watch is not None and self._session_watch.done():
             return
         if lost_count := sum(channel.deliveries.count_lost() for channel in list(self.channels)):
@@ -274,5 +269,5 @@ def _flush_at_exit() -> None:
     for connection in list(_connections):
         try:
             connection.flush()
-        except (BrokerGone, BrokerUnavailable) as error:
+        except (BrokerGone, BrokerUnavailable, ClusterMismatch) as error:
             logger.warning("acknowledged messages may be delivered again: %s", error)

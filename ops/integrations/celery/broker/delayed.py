@@ -36,8 +36,8 @@ from quorate.ops.integrations.celery.broker.calls import logger
 from quorate.ops.integrations.celery.broker.envelopes import Envelope, headers_of, parse_time
 from quorate.ops.integrations.celery.broker.topology import Topology, is_for_commands
 from quorate.ops.integrations.clients import call_each, time_to_live
-from quorate.ops.integrations.outages import TRANSIENT
-from quorate.primitives.errors import PermissionDenied
+from quorate.ops.integrations.outages import is_outage
+from quorate.primitives.errors import PermissionDenied, QuorateError
 from quorate.primitives.wire.limits import KEY_BYTES_MAX
 from quorate.router.blocking.handles_generated import Client
 
@@ -113,7 +113,9 @@ class DelayedTaskIndex:
                 self._map.put(_alarm_key_of(queue, envelope.headers, number), {}, ttl=ttl, timeout=timeout)
         except PermissionDenied as error:
             logger.debug(log_format, id, error)
-        except TRANSIENT as error:
+        except (QuorateError, TimeoutError) as error:
+            if not is_outage(error):
+                raise
             logger.warning(log_format, id, error)
 
     def wake(self, queue: str, lead: float, timeout: float) -> None:

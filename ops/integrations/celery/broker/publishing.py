@@ -28,9 +28,9 @@ from quorate.ops.integrations.celery.broker.local_queues import log_entry
 from quorate.ops.integrations.celery.broker.options import Options
 from quorate.ops.integrations.celery.broker.shared_queues import REDELIVERED, SharedDelivery
 from quorate.ops.integrations.celery.broker.topology import Topology
-from quorate.ops.integrations.outages import TRANSIENT
+from quorate.ops.integrations.outages import is_outage
 from quorate.ops.integrations.parts import Owner, Parts
-from quorate.primitives.errors import Overloaded, QuorateError, TooLarge
+from quorate.primitives.errors import ClusterMismatch, Overloaded, QuorateError, TooLarge
 from quorate.primitives.handles.steps import step
 from quorate.primitives.types.work_queue.handle_failures import backoff_ms
 from quorate.router.blocking.handles_generated import Client
@@ -125,7 +125,7 @@ class Publisher:
             submit = step(delivery.queue.submit, {**delivery.value, REDELIVERED: deliveries}, **options)
             _, number = self._client.transact(step(delivery.task.complete), submit, timeout=timeout)
         except QuorateError as error:
-            if isinstance(error, TRANSIENT) and not isinstance(error, Overloaded):
+            if isinstance(error, ClusterMismatch) or (is_outage(error) and not isinstance(error, Overloaded)):
                 raise
             logger.warning("a task that keeps returning stays at the head of %r: %s", queue, error)
             return False

@@ -13,8 +13,7 @@ from typing import Any, Final
 from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable, logger
 from quorate.ops.integrations.celery.broker.envelopes import headers_of, reference_in
 from quorate.ops.integrations.celery.broker.inbox import Inbox
-from quorate.ops.integrations.clients import is_replaced
-from quorate.ops.integrations.outages import TRANSIENT, retry_in_background
+from quorate.ops.integrations.outages import is_outage, retry_in_background
 from quorate.ops.integrations.parts import Parts
 from quorate.primitives.errors import ClientClosed, Deleted, QuorateError, SessionLost
 from quorate.primitives.types.work_queue.handle_failures import backoff_ms
@@ -109,8 +108,7 @@ class OutcomeReporter:
                     queue.remove(task.id)
                 self._parts.discard(reference_in(task.value), timeout=None)
         except QuorateError as error:
-            if not is_replaced(self._client):  # If the cluster was replaced, the messages are gone with it.
-                logger.warning("acknowledged messages of %r may come again: %s", queue.name, error)
+            logger.warning("acknowledged messages of %r may come again: %s", queue.name, error)
         finally:
             self._on_confirmed(len(tasks))
 
@@ -316,7 +314,7 @@ class Prefetcher:
                 self._inbox.wake()
             elif not isinstance(error, SessionLost):  # After SessionLost, the next call gets a new lease.
                 if self._room > 0:
-                    is_transient = isinstance(error, (*TRANSIENT, Deleted))
+                    is_transient = is_outage(error) or isinstance(error, Deleted)
                     self._inbox.fail(BrokerUnavailable(str(error)) if is_transient else error)
                 return
             self._adjust_prefetch()
