@@ -26,7 +26,7 @@ from collections.abc import Callable
 from concurrent.futures import Future, wait
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from functools import wraps
+from functools import partial, wraps
 from typing import Any, Final, TypeVar
 from uuid import uuid4
 
@@ -38,8 +38,9 @@ from apscheduler.schedulers.base import STATE_RUNNING
 from quorate.ops.integrations.clients import check_options, check_seconds, shared_client, wait_for_call
 from quorate.ops.integrations.mirror import Mirror
 from quorate.ops.integrations.outages import outage_of, retry_in_background
+from quorate.ops.integrations.permits import Permits, count_instances
 from quorate.ops.integrations.pickles import unpickle
-from quorate.primitives.errors import ClusterMismatch, QuorateError, TooLarge
+from quorate.primitives.errors import ClusterMismatch, TooLarge
 from quorate.primitives.handles.watch import Event
 from quorate.primitives.types.map.handle import Entry
 from quorate.primitives.wire.limits import VALUE_BYTES_MAX
@@ -55,10 +56,13 @@ OUTAGE_S: Final = 1.0
 """A wait for the cluster that lasts longer than this counts as an outage. After an outage, all delayed runs
 are due at once and must queue for an executor. That queueing does not count as a misfire."""
 RETRY_DELAY: Final = timedelta(seconds=1)
+PERMIT_DELAY: Final = timedelta(seconds=0.5)
+"""The time to wait before asking again for a permit of a due job, if other schedulers hold them all."""
 RELOAD_DELAY: Final = timedelta(seconds=10)
 """The time to wait before retrying a due job that failed to load in this process."""
 JOB_BYTES_MAX: Final = VALUE_BYTES_MAX - 256
 """The maximum size of a pickled job. The margin leaves room for the other fields of the job's map entry."""
+_NO_PERMIT: Final = object()
 _NEVER: Final = datetime.max.replace(tzinfo=UTC)
 
 
@@ -102,8 +106,8 @@ class _Claim:
     before: Event
     after: dict[str, Any]
     call: Future[Any]
-    """The compare-and-set call that makes the claim. If that call fails with an unknown outcome, a read of
-    the job's entry replaces it."""
+    """The compare-and-set call that makes the claim. Its result is ``_NO_PERMIT`` if it was not sent. If the
+    call fails with an unknown outcome, a read of the job's entry replaces it."""
     waits_since: float
     """The time at which the job began to wait for the cluster. That wait does not count toward a misfire."""
     ask_at: datetime | None = None
@@ -141,8 +145,13 @@ class JobStore(BaseJobStore):
 
     Each run goes to one scheduler, and never to a second one. If that scheduler dies before the run finishes,
     the run is lost. A change by any program wakes all schedulers. If a scheduler cannot load a job or lacks
-    the job's executor, it leaves the job to the other schedulers. ``max_instances`` applies to each scheduler
-    separately. Jobs are pickled, so a program that may write to the map can run code in the schedulers.
+    the job's executor, it leaves the job to the other schedulers. Jobs are pickled, so a program that may
+    write to the map can run code in the schedulers.
+
+    ``max_instances`` counts across all schedulers: each running instance holds a permit. A due run is skipped
+    if one scheduler runs all allowed instances. If they are spread over several, or their scheduler is paused
+    or dead, the run waits for a permit, and ``misfire_grace_time`` applies. A scheduler that dies or is cut
+    off loses its permits after ``session_timeout``. Python cannot stop a job that still runs then.
 
     A scheduler claims each run before it submits the run to an executor. When the scheduler pauses, shuts
     down or removes the store, it gives back its unsubmitted runs, so that other schedulers can claim them.
@@ -176,6 +185,7 @@ class JobStore(BaseJobStore):
         self._jobs: Final = self._client.map(map, pinned=True)
         self._woken: Final = threading.Event()
         self._mirror: Final = Mirror(self._client, self._jobs, self._wake)
+        self._permits: Final = Permits(self._client, self._jobs)
         self._due_at: Final[dict[str, datetime]] = {}
         self._heap: list[tuple[datetime, str]] = []
         """A min-heap of the (time, job id) pairs in ``_due_at``. It may also hold outdated pairs."""
@@ -340,6 +350,13 @@ class JobStore(BaseJobStore):
         if self._scheduler is not None and self._scheduler.state != STATE_RUNNING:
             self._give_back()
             return []
+        for claim in self._claims.values():
+            if (
+                claim.is_won
+                and self._permits.is_lost(claim.job.id)
+                and claim.job.taken.acquire(blocking=False)
+            ):
+                self._undo(claim)
         due = [one for one in self._claims.values() if one.is_won and _to_utc(one.job.next_run_time) <= now]
         due.sort(key=lambda claim: (_to_utc(claim.job.next_run_time), claim.job.id))
         ended = time.time()
@@ -372,6 +389,8 @@ class JobStore(BaseJobStore):
             self._scheduler.remove_listener(self._on_event)
         self._mirror.close()
         self._give_back()
+        for claim in self._claims.values():
+            self._permits.end_reservation(claim.job)
         self._claims.clear()
         deadline = time.monotonic() + self._timeout
         for undo, claim in list(self._returns.items()):
@@ -409,6 +428,7 @@ class JobStore(BaseJobStore):
         """Undoes a claim in the background. First waits until the claim's compare-and-set has finished. Then,
         if the job's entry still contains this claim, restores the previous entry."""
         client, jobs, job_id = self._client, self._jobs, claim.job.id
+        self._permits.end_reservation(claim.job)
         undone: Future[None] = Future()
         self._returns[undone] = claim
         undone.add_done_callback(self._returns.pop)
@@ -464,11 +484,14 @@ class JobStore(BaseJobStore):
                 due_time = max(due_time, failure.retry_at)
             if job_id in self._backlogs:
                 due_time = datetime.now(UTC) + RETRY_DELAY
-            self._due_at[job_id] = due_time
-            heapq.heappush(self._heap, (due_time, job_id))
+            self._schedule_at(job_id, due_time)
         else:
             self._due_at.pop(job_id, None)
             self._unloadable.pop(job_id, None)
+
+    def _schedule_at(self, job_id: str, due_time: datetime) -> None:
+        self._due_at[job_id] = due_time
+        heapq.heappush(self._heap, (due_time, job_id))
 
     def _first(self) -> tuple[datetime, str] | None:
         """Returns the (time, job id) of the job that is due first, or None if no job is scheduled."""
@@ -480,12 +503,11 @@ class JobStore(BaseJobStore):
         """Starts to claim the due runs of a job. ``began`` is when the current ``get_due_jobs`` call started.
         Returns None if this program cannot run the job now."""
         stored, waits_since = self._mirror.entries[job_id], self._repeated.pop(job_id, None)
-        now, running_instances = self._backlogs.pop(job_id, now), 0
+        now, executor = self._backlogs.pop(job_id, now), None
         try:
             job = self._load(_ClaimedJob, stored.value)
             if self._scheduler is not None:
                 executor = self._scheduler._lookup_executor(job.executor)
-                running_instances = getattr(executor, "_instances", {}).get(job_id, 0)
             job.run_times, job.is_submitted, job.taken = Job._get_run_times(job, now), False, threading.Lock()
             new_record = self._advanced(job, job.trigger.get_next_fire_time(job.run_times[-1], now))
             new_record.update(last=_to_utc(job.run_times[-1]), claim=uuid4().hex)
@@ -494,15 +516,43 @@ class JobStore(BaseJobStore):
             self._schedule(job_id)
             return None
         waits_since = waits_since or began - self._delay_of(job)
-        if began - waits_since > OUTAGE_S and not job.coalesce and running_instances >= job.max_instances:
+        is_full = count_instances(executor, job_id) >= job.max_instances
+        if began - waits_since > OUTAGE_S and not job.coalesce and is_full:
             # After an outage, the first delayed run is still running. Submitting the others now would make
             # the scheduler drop them.
             self._backlogs[job_id], self._repeated[job_id] = now, waits_since
             self._schedule(job_id)
             return None
-        client, jobs, ttl = self._client, self._jobs, _ttl(new_record)
-        call = client.submit(jobs.replace, job_id, new_record, revision=stored.revision, ttl=ttl)
-        return _Claim(job, stored, new_record, call, waits_since)
+        claim = _Claim(job, stored, new_record, Future(), waits_since)
+        if executor is None:
+            self._send(claim, True)
+        else:
+            self._permits.reserve(job, executor, partial(self._send, claim))
+        return claim
+
+    def _send(self, claim: _Claim, permit: bool | BaseException) -> None:
+        """Sends the claim's compare-and-set if the scheduler has got a permit. Completes ``claim.call``."""
+
+        def finish(call: Future[bool]) -> None:
+            if (error := call.exception()) is None:
+                claim.call.set_result(call.result())
+            else:
+                claim.call.set_exception(error)
+
+        if isinstance(permit, BaseException):
+            claim.call.set_exception(permit)
+        elif not permit:
+            claim.call.set_result(_NO_PERMIT)
+        else:
+            revision, ttl = claim.before.revision, _ttl(claim.after)
+            try:
+                call = self._client.submit(
+                    self._jobs.replace, claim.job.id, claim.after, revision=revision, ttl=ttl
+                )
+            except Exception as error:  # The client's thread may be the caller, so let the loop report it.
+                claim.call.set_exception(error)
+            else:
+                call.add_done_callback(finish)
 
     def _delay_of(self, job: _ClaimedJob) -> float:
         """Returns how long the job was overdue because its entry had not reached the mirror yet, or because
@@ -528,7 +578,7 @@ class JobStore(BaseJobStore):
         except ClusterMismatch:
             self._drop(job_id)
             raise
-        except QuorateError as error:
+        except Exception as error:
             self._logger.warning("Cannot claim the run of job %r, and tries again: %r", job_id, error)
             claim.ask_at = _to_utc(now) + RETRY_DELAY
             return
@@ -544,12 +594,20 @@ class JobStore(BaseJobStore):
         if isinstance(answer, Entry):  # The claim took no effect, so no watch event will reschedule the job.
             self._repeated[job_id] = claim.waits_since
             self._schedule(job_id)
+        elif answer is _NO_PERMIT and self._mirror.entries.get(job_id) is claim.before:
+            # Usually the permit's holder claims the run. Waiting for its job counts toward a misfire, but an
+            # outage and the last pause do not.
+            is_after_outage = time.time() - claim.waits_since > OUTAGE_S
+            self._repeated[job_id] = claim.waits_since if is_after_outage else time.time()
+            self._schedule_at(job_id, datetime.now(UTC) + PERMIT_DELAY)
 
     def _drop(self, job_id: str) -> None:
         """Forgets a claim. Normally, the watch event for the job's changed entry reschedules the job later.
         If that event has already arrived, this method reschedules the job now."""
-        claim = self._claims.pop(job_id, None)
-        if claim is not None and self._mirror.entries.get(job_id) is not claim.before:
+        if (claim := self._claims.pop(job_id, None)) is None:
+            return
+        self._permits.end_reservation(claim.job)
+        if self._mirror.entries.get(job_id) is not claim.before:
             self._schedule(job_id)
 
     def _report_lost(self, claim: _Claim, reason: str) -> None:

@@ -17,7 +17,7 @@ from typing import Any, Final
 
 import pytest
 import trio
-from apscheduler.events import EVENT_JOB_EXECUTED
+from apscheduler.events import EVENT_JOB_EXECUTED, EVENT_JOB_MAX_INSTANCES
 from apscheduler.executors.debug import DebugExecutor
 from apscheduler.executors.pool import ThreadPoolExecutor as Threads
 from apscheduler.jobstores.base import JobLookupError
@@ -194,10 +194,9 @@ def test_a_run_is_executed_once_if_the_answer_to_its_claim_is_lost(shop: Shop, t
         if method.__name__ != "replace":
             return submit(method, *arguments, **options)
         del client.submit
-        if took_effect:
-            method(*arguments, **options)
         lost: Future[bool] = Future()
-        lost.set_exception(SessionLost("the session has ended"))
+        call = submit(method, *arguments, **options) if took_effect else submit(client.exists, "any")
+        call.add_done_callback(lambda _: lost.set_exception(SessionLost("the session has ended")))
         return lost
 
     client.submit = lose_answer
@@ -275,6 +274,91 @@ def test_all_runs_of_an_outage_happen_although_they_wait_for_one_another(shop, q
     quorate_cluster.heal()
     expected = [*((name, times[-1]) for name in "abc"), *(("often", at) for at in times)]
     shop.step(scheduler, lambda: sorted(shop.runs) == expected)
+
+
+class Gate:
+    """Holds the runs of the job ``wait_at_gate`` until the test lets them finish."""
+
+    def __init__(self) -> None:
+        self.opened = threading.Event()
+        self.running: list[None] = []
+        self.counts: list[int] = []
+        """For each run: how many instances ran when it began, with itself."""
+
+
+_gates: Final[list[Gate]] = []
+
+
+def wait_at_gate() -> None:
+    gate = _gates[-1]
+    gate.running.append(None)
+    gate.counts.append(len(gate.running))
+    gate.opened.wait(GUARD_S)
+    gate.running.pop()
+
+
+@pytest.fixture
+def gate(shop: Shop) -> Iterator[Gate]:
+    _gates.append(gate := Gate())
+    yield gate
+    gate.opened.set()
+
+
+def with_threads(scheduler: Any) -> Any:
+    scheduler.add_executor(Threads(4), "threads")
+    return scheduler
+
+
+SLOW: Final = {"func": wait_at_gate, "id": "slow", "executor": "threads", "coalesce": True}
+
+
+@pytest.mark.parametrize("limit", [1, 2])
+def test_max_instances_counts_across_schedulers(shop: Shop, gate: Gate, limit: int) -> None:
+    schedulers = [with_threads(shop.scheduler(Stepped)) for _ in range(3)]
+    schedulers[0].add_job(**SLOW, trigger="interval", seconds=0.05, max_instances=limit)
+    for count, scheduler in enumerate(schedulers[:limit], 1):
+        shop.step(scheduler, lambda count=count: len(gate.counts) >= count)  # type: ignore[misc]
+    for scheduler in schedulers[limit:]:
+        shop.step(scheduler, lambda scheduler=scheduler: "slow" in store(scheduler)._repeated)  # type: ignore[misc]
+    assert len(gate.counts) == limit
+    gate.opened.set()
+    shop.step(schedulers[-1], lambda: len(gate.counts) > limit)
+    assert max(gate.counts) == limit
+
+
+def test_a_run_beyond_max_instances_is_skipped_with_apschedulers_event(shop: Shop, gate: Gate) -> None:
+    skipped: list[Any] = []
+    schedulers = [with_threads(shop.scheduler()) for _ in range(3)]
+    for scheduler in schedulers:
+        scheduler.add_listener(skipped.append, EVENT_JOB_MAX_INSTANCES)
+    schedulers[0].add_job(**SLOW, trigger="interval", seconds=0.05)
+    wait_until(lambda: len(skipped) >= 10)
+    assert gate.counts == [1]
+
+
+@pytest.mark.parametrize("ending", ["pause", "shutdown", "remove the job"])
+def test_a_running_job_keeps_its_permit_until_it_ends(shop: Shop, gate: Gate, ending: str) -> None:
+    first, second = (with_threads(shop.scheduler(Stepped)) for _ in range(2))
+    first.add_job(**SLOW, **CENTURY)
+    shop.step(first, lambda: gate.counts)
+    {"pause": first.pause, "shutdown": partial(first.shutdown, False)}.get(ending, first.remove_all_jobs)()
+    second.add_job(**SLOW, trigger="date", replace_existing=True)
+    for _ in range(2):
+        shop.step(second, lambda: store(second)._repeated.pop("slow", None))
+    gate.opened.set()
+    shop.step(second, lambda: len(gate.counts) == 2)
+    assert gate.counts == [1, 1]
+
+
+def test_a_run_whose_permit_is_lost_before_its_start_is_given_back(shop: Shop) -> None:
+    first, second = shop.scheduler(Stepped), shop.scheduler(Stepped)
+    first.add_job("builtins:int", id="job", **ONE_OFF)
+    wait_until(lambda: store(first).get_due_jobs(datetime.now(UTC)))
+    shop.clients[first].session.lose()
+    first._process_jobs()
+    assert shop.runs == []
+    shop.step(second, lambda: shop.runs)
+    assert shop.runs == [("job", PAST)]
 
 
 ENDINGS: Final[dict[str, Callable[[Any], object]]] = {
