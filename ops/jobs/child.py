@@ -15,9 +15,6 @@ from quorate.ops.cli.signals import name_of
 from quorate.ops.jobs.front import STOP_SIGNALS, ForwardedSignal, Front
 from quorate.ops.jobs.processes import Orphans, end_with_parent, find_descendants, reap, terminate_processes
 
-GRACE_S: Final = 5.0
-"""Seconds between SIGTERM and SIGKILL when the command is stopped."""
-
 
 class Child:
     """A running command. Its parent is the holder, the process that holds the lock or leadership.

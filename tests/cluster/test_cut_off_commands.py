@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-import select
-import socket
-import socketserver
 import subprocess
 import threading
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 
 import pytest
 
 from quorate import blocking
 from quorate.bench.harness.nodes.process import NodeProcess
 from tests.helpers.devprocess import COMMAND, environment, free_port, quorate
+from tests.helpers.relay import Relay
 from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
@@ -28,25 +26,6 @@ HOLDS = [
 ]
 STUBBORN = "trap 'echo term >>log' TERM; while :; do echo first >>log; sleep 0.02; done"
 """It goes on working through its whole grace period."""
-
-
-class Relay(socketserver.ThreadingTCPServer):
-    """Passes connections on to a port, and drops all their data once it is cut."""
-
-    daemon_threads = allow_reuse_address = True
-
-    def __init__(self, port, target):
-        super().__init__(("127.0.0.1", port), None)
-        self._target, self.is_cut = target, False
-
-    def finish_request(self, near, _address):
-        with socket.create_connection(("127.0.0.1", self._target)) as far, suppress(ConnectionError):
-            while True:
-                source = select.select([near, far], [], [])[0][0]
-                if not (data := source.recv(65536)):
-                    return
-                if not self.is_cut:
-                    (far if source is near else near).sendall(data)
 
 
 @pytest.mark.long("faults", but_first=True)

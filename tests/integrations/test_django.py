@@ -6,11 +6,14 @@ import asyncio
 import math
 import os
 import pickle
+import select
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, Final
 
@@ -18,10 +21,13 @@ import pytest
 from django.core.cache.backends.base import CacheKeyWarning
 
 import quorate.blocking
+from quorate.bench.harness.nodes.process import NodeProcess
 from quorate.django import Cache
 from quorate.ops.integrations.clients import shared_client
 from quorate.testing import Cluster
-from tests.helpers.waiting import wait_until
+from tests.helpers.devprocess import free_port
+from tests.helpers.relay import Relay
+from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
 
@@ -251,10 +257,7 @@ from quorate.django import LockedCommand
 class Command(LockedCommand):
     def handle(self, **options):
         print(self.grant.token, cache.get_or_set("first", self.grant.token), flush=True)
-        if sys.stdin.readline() == "lose\\n":
-            from django.conf import settings
-            from quorate.ops.integrations.clients import shared_client
-            shared_client(settings.QUORATE_URL, {}).session.lose()
+        sys.stdin.readline()
 """
 
 
@@ -286,7 +289,82 @@ def test_a_locked_command_runs_in_one_process_at_a_time(
             wait_until(lock.waiting)
         finally:
             grant.release()
-        output, errors = patient.communicate("lose\n")
+        output, errors = patient.communicate("\n")
     token, cached = map(int, output.split())
     assert cached == token > grant.token
-    assert (patient.returncode, "lost the lock 'django command nightly'" in errors) == (1, True)
+    assert patient.returncode == 0, errors
+
+
+ENDLESS: Final = """
+import sys, threading, time
+import django
+from django.conf import settings
+from quorate.django import LockedCommand
+
+url, kind = sys.argv[1:]
+settings.configure(QUORATE_URL=url, QUORATE_OPTIONS={"session_timeout": 1})
+django.setup()
+
+class Command(LockedCommand):
+    lock_name = "nightly"
+
+    def handle(self, **options):
+        print("began", flush=True)
+        while True:
+            try:
+                time.sleep(600)
+            except Exception:
+                pass
+            except BaseException:
+                print("interrupted", flush=True)
+                if kind != "stubborn":
+                    raise
+
+def run():
+    Command().run_from_argv(["manage.py", "nightly", "--skip-checks"])
+
+threading.Thread(target=run).start() if kind == "in a thread" else run()
+"""
+
+
+@pytest.mark.long("faults")
+@pytest.mark.parametrize(
+    ("kind", "fault"),
+    [
+        ("plain", "cut"),
+        ("stubborn", "cut"),
+        ("in a thread", "cut"),
+        ("plain", "deletion"),
+        ("stubborn", "deletion"),
+    ],
+)
+def test_a_locked_command_ends_before_its_lock_passes_on(tmp_path: Path, kind: str, fault: str) -> None:
+    port, relayed = free_port(1), free_port(1)
+    flags = f"--name n1 --groups 1 --listen 127.0.0.1:{port} --advertise 127.0.0.1:{relayed}"
+    with ExitStack() as stack:
+        node = NodeProcess([*flags.split(), "--data", str(tmp_path / "n1")], tmp_path / "n1.log")
+        stack.callback(node.end)
+        node.wait_until_ready()
+        relay = stack.enter_context(Relay(relayed, port))
+        threading.Thread(target=relay.serve_forever).start()
+        stack.callback(relay.shutdown)
+        client = stack.enter_context(quorate.blocking.connect(f"quorate://127.0.0.1:{port}"))
+        url = f"quorate://127.0.0.1:{relayed}"
+        pipe = subprocess.PIPE
+        command = stack.enter_context(
+            subprocess.Popen([sys.executable, "-c", ENDLESS, url, kind], stdout=pipe, stderr=pipe, text=True)
+        )
+        stack.callback(command.kill)
+        assert command.stdout.readline() == "began\n"
+        if fault == "cut":
+            relay.is_cut = True
+        else:
+            client.lock("nightly").delete(timeout=GUARD_S)
+        with client.lock("nightly").acquire(timeout=GUARD_S):
+            if kind == "plain":  # Its process may still be on its way out.
+                assert select.select([command.stdout], [], [], 0)[0]
+            else:
+                assert command.poll() is not None
+        output, errors = command.communicate(timeout=GUARD_S)
+    assert output == ("" if kind == "in a thread" else "interrupted\n")
+    assert (command.returncode, "lost the lock 'nightly'" in errors) == (1, True)

@@ -22,8 +22,8 @@ from quorate.ops.cli.common import NAMING, Naming
 from quorate.ops.cli.exits import CONDITION, Failure, one_line
 from quorate.ops.cli.output import Answer, answer_with
 from quorate.ops.commands.data.typed import Commands, Option, usage_errors
-from quorate.ops.jobs.child import GRACE_S
 from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, make_hold, run_holding
+from quorate.primitives.handles.grace import GRACE_S
 from quorate.primitives.types.barrier.handle import Barrier, BrokenBarrier, Round
 from quorate.router.client.client import Client
 

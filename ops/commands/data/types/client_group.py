@@ -30,8 +30,8 @@ from quorate.ops.cli.values import parse_value
 from quorate.ops.cli.values import show as shown
 from quorate.ops.commands.data.following import declare_watch
 from quorate.ops.commands.data.typed import Commands
-from quorate.ops.jobs.child import GRACE_S
 from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, run_holding
+from quorate.primitives.handles.grace import GRACE_S
 from quorate.primitives.handles.holding import Held
 from quorate.primitives.types.group.handle import Group, Member, Reply
 from quorate.router.client.client import Client

@@ -31,8 +31,8 @@ from quorate.ops.cli.tables import printable
 from quorate.ops.cli.values import parse_value, show
 from quorate.ops.commands.data.following import follow
 from quorate.ops.commands.data.typed import Commands
-from quorate.ops.jobs.child import GRACE_S
 from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, run_holding
+from quorate.primitives.handles.grace import GRACE_S
 from quorate.primitives.handles.holding import Held
 from quorate.primitives.types.election.handle import Deposed, Election, Leadership
 from quorate.router.client.client import Client

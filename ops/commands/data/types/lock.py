@@ -78,8 +78,8 @@ from quorate.ops.cli.common import NAMING, Naming
 from quorate.ops.cli.output import Answer, answer_with
 from quorate.ops.cli.program import Parameter
 from quorate.ops.commands.data.typed import Commands
-from quorate.ops.jobs.child import GRACE_S
 from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, Job, make_hold, run_holding
+from quorate.primitives.handles.grace import GRACE_S
 from quorate.primitives.handles.holding import Held
 from quorate.primitives.types.lock.handle import Lock
 from quorate.primitives.wire.together import check_full_name

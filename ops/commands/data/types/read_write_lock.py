@@ -20,8 +20,8 @@ from quorate.ops.cli.arguments import CommandLine, Flag, Positive, Seconds
 from quorate.ops.cli.common import NAMING, Naming
 from quorate.ops.cli.output import Rows, first
 from quorate.ops.commands.data.typed import Commands
-from quorate.ops.jobs.child import GRACE_S
 from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, Hold, make_hold, run_holding
+from quorate.primitives.handles.grace import GRACE_S
 from quorate.primitives.types.read_write_lock.handle import ReadGrant, ReadWriteLock
 from quorate.router.client.client import Client
 

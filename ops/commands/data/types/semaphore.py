@@ -19,8 +19,8 @@ from quorate.ops.cli.arguments import CommandLine, Flag, Positive, Seconds
 from quorate.ops.cli.common import NAMING, Naming
 from quorate.ops.cli.output import Answer, Rows, first
 from quorate.ops.commands.data.typed import Commands, usage_errors
-from quorate.ops.jobs.child import GRACE_S
 from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, make_hold, run_holding
+from quorate.primitives.handles.grace import GRACE_S
 from quorate.primitives.types.semaphore.handle import Permit, Semaphore
 from quorate.router.client.client import Client
 

@@ -60,9 +60,9 @@ from quorate.ops.cli.output import Answer, Column, Columns, Rows, answer_with, f
 from quorate.ops.cli.values import show
 from quorate.ops.commands.data.following import declare_watch
 from quorate.ops.commands.data.typed import Commands, Option, declare_size, usage_errors
-from quorate.ops.jobs.child import GRACE_S
 from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, Job, run_holding
 from quorate.primitives.errors import PermissionDenied, ProtocolError, Unavailable
+from quorate.primitives.handles.grace import GRACE_S
 from quorate.primitives.handles.handle import run_concurrently
 from quorate.primitives.handles.holding import Held
 from quorate.primitives.types.work_queue.handle import Task, WorkQueue
