@@ -28,7 +28,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple
 
-from quorate.primitives.host.partitions.catalog import INHERITED_STATE
+from quorate.primitives.host.partitions.numbering import INHERITED_STATE
 from quorate.primitives.host.rows.layout import table_prefix
 from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT
 from quorate.shards.storage.store.foreign_folders import open_to_write
@@ -44,8 +44,8 @@ CHUNKS: Final = "chunks"
 _FILE_HEADER: Final = struct.Struct(f">{len(MAGIC)}sH")
 _GROUP_OWNER: Final = GROUP_SLOT.to_bytes(2, "big")
 _REMAINS_PREFIX: Final = table_prefix(0, CATALOG_ID, 0, INHERITED_STATE)[2:]
-"""The key prefix, after the slot number, of the catalog's ``INHERITED_STATE`` rows. A restore adds two such
-rows to each slot."""
+"""The key prefix, after the slot number, of the catalog's ``INHERITED_STATE`` rows. A restore adds such a
+row to each slot."""
 _RECORD_HEADER: Final = struct.Struct(">BII32s")
 _SECTOR_BYTES: Final = 512
 _READ_BYTES: Final = 1 << 20

@@ -145,15 +145,13 @@ class CheckedFile:
             raise ValueError(f"{format_name(plan.name)} is in the file twice")
         args, body = create_arguments("", plan.name, plan.type, plan.partitions, plan.config)
         command(Type.CATALOG, CatalogOp.CREATE).measure(args, body)
-        for write in plan.before + plan.after:
-            command(plan.type, write.op).measure(write.args, write.body)
+        _check_writes(plan, plan.before + plan.after)
         self.plans[plan.name] = plan
         self._offsets[plan.name] = self._spool.tell()
         return plan
 
     def _add_entry(self, plan: Plan, entry: Entry) -> None:
-        for write in entry.writes:
-            command(plan.type, write.op).measure(write.args, write.body)
+        _check_writes(plan, entry.writes)
         data = marshal.dumps(([tuple(write) for write in entry.writes], entry.key, entry.lease))
         self._spool.write(U32.pack(len(data)) + data)
         plan.entries += 1
@@ -167,6 +165,14 @@ class CheckedFile:
                     f'remove "{field_name}" from this line'
                 )
         fields.finish()
+
+
+def _check_writes(plan: Plan, writes: list[Write]) -> None:
+    """Raises ``Refused`` for an invalid command. Raises the plan's feature level to that of the commands."""
+    for write in writes:
+        operation = command(plan.type, write.op)
+        operation.measure(write.args, write.body)
+        plan.level = max(plan.level, operation.level_of(write.args))
 
 
 def _decode_lines(stream: IO[bytes]) -> Iterator[str]:

@@ -14,12 +14,14 @@ from quorate.ops.transfer.lines import Fields, unquote_int
 from quorate.ops.transfer.readers import SESSION_TYPES
 from quorate.primitives import registry
 from quorate.primitives.host.requests import OPERATIONS
+from quorate.primitives.levels import LEVEL_MIN
 from quorate.primitives.replicated.transfer import ADVANCE_OP
 from quorate.primitives.types.barrier import machine as barrier
 from quorate.primitives.types.counter import machine as counter
 from quorate.primitives.types.counter_map import machine as counter_map
 from quorate.primitives.types.etcd import machine as etcd
 from quorate.primitives.types.etcd import wire
+from quorate.primitives.types.etcd.machine_revisions import REVISION_DIVISOR
 from quorate.primitives.types.kv import machine as kv
 from quorate.primitives.types.latch import machine as latch
 from quorate.primitives.types.list import machine as lists
@@ -39,6 +41,9 @@ from quorate.primitives.wire.records import U64
 from quorate.primitives.wire.together import make_full_name
 
 _KV_PUT: Final = 32
+RENUMBERED: Final = {"queue": 1, "etcd": REVISION_DIVISOR}
+"""The types whose numbers an export lacks: a queue's positions and etcd's revisions. They continue at the
+revision that creates the primitive, divided by this number, as they do after a restore."""
 
 
 class Write(NamedTuple):
@@ -72,6 +77,10 @@ class Plan:
     version: int = 0
     """The version of the user's state machine class."""
     entries: int = 0
+    next_index: int = 0
+    """For a log, the index of the next entry in the file, unless its line has another."""
+    level: int = LEVEL_MIN
+    """The feature level that the commands need."""
     before: list[Write] = field(default_factory=list)
     after: list[Write] = field(default_factory=list)
     """The commands to send to each partition after the entries. ``before`` has those to send ahead of the
@@ -98,10 +107,13 @@ def parse_plan(fields: Fields) -> Plan:
             plan.config = U64.pack(number)
         op = next(op for op, operation in type_spec.commands.items() if operation.name == "CONFIGURE")
         plan.after += [Write(op, [unquote_int(value)]) for value in fields.take("configured", list, [])]
-    if ADVANCE_OP in type_spec.commands and (
+    if type_name in RENUMBERED:
+        plan.level = type_spec.commands[ADVANCE_OP].level
+    elif ADVANCE_OP in type_spec.commands and (
         position := fields.take("first" if type_name == "log" else "last", int, 0)
     ):
         plan.before.append(Write(ADVANCE_OP, [position]))
+        plan.next_index = position
     _add_state(plan, fields)
     return plan
 
@@ -121,6 +133,8 @@ def _add_state(plan: Plan, fields: Fields) -> None:
         case "log":
             limits = [fields.take(name, int, 0) for name in ("keep_entries", "keep_bytes", "keep_ms")]
             plan.after.append(Write(log.Op.RETAIN, limits))
+            if fields.has("next"):
+                plan.after.append(Write(log.Op.SKIP, [fields.take("next", int)]))
         case "work_queue" if fields.has("rate") or fields.has("running"):
             defaults = {"rate": 0, "per_ms": 1000, "burst": 1, "running": None}
             limits = [fields.take(name, int, default) for name, default in defaults.items()]
@@ -185,7 +199,11 @@ def _load_queue(plan: Plan, fields: Fields) -> Entry:
 def _load_log(plan: Plan, fields: Fields) -> Entry:
     if fields.has("consumer"):
         return Entry([Write(log.Op.SAVE, [fields.data("consumer"), fields.take("next", int), False])])
-    return _load_by_append(log.Op.APPEND, plan, fields)
+    index, value = fields.take("index", int, plan.next_index), fields.value()
+    if index < plan.next_index:
+        raise ValueError(f'"index" is {index}; expected at least {plan.next_index}')
+    plan.next_index = index + 1
+    return Entry([Write(log.Op.LOAD, [index, len(value)], value)])
 
 
 def _load_work_queue(plan: Plan, fields: Fields) -> Entry:

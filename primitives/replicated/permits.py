@@ -16,6 +16,7 @@ from itertools import islice
 from typing import Any, Final, NamedTuple
 
 from quorate.primitives.errors import Code, InvariantViolation
+from quorate.primitives.levels import LEVEL_OF_LASTING_NUMBERS
 from quorate.primitives.replicated.arguments import BAD_ARGS, CONDITION, PENDING, is_page_request
 from quorate.primitives.replicated.line import SLICE_WAITERS, WAITERS_MAX, WaitQueue, WaitQueueEntry
 from quorate.primitives.replicated.machine import OK, Context, Result, View
@@ -27,8 +28,9 @@ from quorate.primitives.wire.records import U64
 SLICE_GRANTS: Final = 100
 """The maximum number of grants that one command may hand out, or may remove for an ended session."""
 GRANTS_PER_REVISION: Final = 256
-"""The number of fencing tokens that each revision provides. A token is ``revision * GRANTS_PER_REVISION +
-index``, where ``revision`` is that of the granting command, and ``index`` counts that command's grants."""
+"""The number of fencing tokens that a low revision provides; see :func:`_choose_token`."""
+_HIGH_REVISION: Final = 1 << 40
+"""Revisions from here on come from the clock. Multiplying them would give tokens above 2**53."""
 
 GRANT: Final = struct.Struct(">QQ")
 """The key of a grant: the session's number and the token."""
@@ -61,6 +63,21 @@ class PermitsState(NamedTuple):
         return self.limit - self.taken
 
 
+def _choose_token(ctx: Context, ticket: int, index: int) -> int:
+    """Returns the fencing token for a request. ``ticket`` is the revision of the request, and ``index``
+    counts the current command's grants.
+
+    Requests are granted in the order of their tickets, so the ticket suffices. It is raised above all tokens
+    of low revisions. A cluster that already has multiples of high revisions must stay with them."""
+    if (
+        ctx.revision < _HIGH_REVISION
+        or ctx.level < LEVEL_OF_LASTING_NUMBERS
+        or ctx.was_restored_at_level_16()
+    ):
+        return ctx.revision * GRANTS_PER_REVISION + index
+    return ticket + _HIGH_REVISION * (GRANTS_PER_REVISION - 1)
+
+
 class Permits:
     """Manages the permits of a partition, in the partition's tables 0 to 4. The only timer is the one that
     :meth:`serve` arms."""
@@ -88,7 +105,7 @@ class Permits:
                 state = self._reclaim(ctx, state)
             if permits <= state.free and ctx.begin_holder_change():
                 ctx.hold()
-                token = self._grant(ctx, ctx.session, permits, 0)
+                token = self._grant(ctx, ctx.session, permits, _choose_token(ctx, ctx.revision, 0))
                 self._save(ctx, state._replace(taken=state.taken + permits))
                 return Code.OK, token
         if not wait or permits > state.limit:
@@ -151,7 +168,7 @@ class Permits:
                 ctx.unhold(entry.session)
                 ctx.answer(entry.waiter, CONDITION)
             else:
-                token = self._grant(ctx, entry.session, permits, index)
+                token = self._grant(ctx, entry.session, permits, _choose_token(ctx, state.served, index))
                 state = state._replace(taken=state.taken + permits)
                 ctx.answer(entry.waiter, (Code.OK, token))
         else:
@@ -251,9 +268,8 @@ class Permits:
             raise InvariantViolation(f"a line for permits lacks {state.waiting} requests that it counts")
         return entry
 
-    def _grant(self, ctx: Context, session: int, permits: int, number: int) -> bytes:
-        """Stores a grant and returns its token. ``number`` is the grant's index in this command."""
-        token = ctx.revision * GRANTS_PER_REVISION + number
+    def _grant(self, ctx: Context, session: int, permits: int, token: int) -> bytes:
+        """Stores a grant, and returns its encoded token."""
         ctx.table(self._grants_table).put(GRANT.pack(session, token), U64.pack(permits))
         self._adjust_session_permits(ctx, session, permits)
         return U64.pack(token)

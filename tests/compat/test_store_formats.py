@@ -10,6 +10,7 @@ import trio
 
 import quorate
 from quorate import blocking
+from quorate.ops.cli.exits import Failure
 from quorate.shards.node.embedded import embedding
 from quorate.shards.replica.interfaces.settings import EngineSettings
 from tests.compat import (
@@ -31,7 +32,7 @@ from tests.compat import (
 )
 from tests.compat.everything import WRITTEN, read
 from tests.compat.old_directories import read_rows_and_unapplied_entries, recover, serving
-from tests.helpers import devprocess
+from tests.helpers import devprocess, generated_numbers
 from tests.helpers.archives import unpack
 from tests.helpers.waiting import GUARD_S
 
@@ -186,6 +187,26 @@ def test_a_store_of_level_16_opens_with_an_edited_class_and_the_effects_of_its_c
     unpack(FIXTURES / "store_level_16.tar.xz", tmp_path)
     with serving(tmp_path / "data", module=state_of_level_16.EDITED) as url:
         state_of_level_16.check(url)
+
+
+@pytest.mark.slow
+async def test_a_cluster_of_level_16_keeps_its_numbers_and_refuses_an_import_before_it_deletes(
+    tmp_path: Path,
+) -> None:
+    unpack(FIXTURES / "store_level_16.tar.xz", tmp_path)
+    with serving(tmp_path / "data", module=state_of_level_16.EDITED) as url:
+        async with quorate.connect(f"{url}/numbers") as client:
+            before = await generated_numbers.generate(client, "")
+            exported = await generated_numbers.export(client, "numbers")
+            with pytest.raises(Failure, match="level 17, and the cluster has 16"):
+                await generated_numbers.load(client, exported, "numbers")
+            assert await client.log("log index").append("second") == 1
+            assert await client.log("log index").size() == 2
+            await client.admin("upgrade")
+            await generated_numbers.delete(client, "")
+            after = await generated_numbers.generate(client, "")
+    generated_numbers.assert_rising(before, after)
+    assert max(after.values()) < 2**31
 
 
 @pytest.fixture(scope="module")

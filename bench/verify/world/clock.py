@@ -17,6 +17,7 @@ PPM: Final = 1_000_000
 
 TAIL_LINES: Final = 4000
 """How many of the last trace lines are kept for a report."""
+_START_UNIX_MS: Final = 1_800_000_000_000
 
 
 class Heap:
@@ -94,7 +95,9 @@ class Clock:
         """The time of this clock; it never goes back."""
         return self._base_ms + (self._heap.now_ms - self._since_ms) * self.rate_ppm // PPM
 
-    unix_ms = monotonic_ms
+    def unix_ms(self) -> int:
+        """The date of this clock. It is recent, so that a new cluster starts with high revisions."""
+        return _START_UNIX_MS + self.monotonic_ms()
 
     def monotonic_us(self) -> int:
         """The time of this clock in microseconds, with millisecond resolution."""

@@ -14,9 +14,8 @@ from a Quorate cluster.
 In JSON, `save` and `verify` print `path`, `groups`, `entries` and `bytes`. `save` adds `written`, the bytes
 that it wrote. `verify` adds `cluster` and `time`.
 
-After a restore, the positions of a queue that was created after the backup begin again, so discard its
-stored positions. If the backup is from before two or more earlier restores or recoveries, restart the
-running programs: they take the restored cluster for a different one.
+If the backup is from before two or more earlier restores or recoveries, restart the running programs: they
+take the restored cluster for a different one.
 """
 
 from __future__ import annotations

@@ -18,6 +18,7 @@ from quorate.primitives.errors import (
     QuotaExceeded,
     Retry,
     SessionLost,
+    UpgradeNeeded,
     WatchOverflow,
 )
 from quorate.primitives.handles.callers import current_caller
@@ -77,7 +78,7 @@ class LogEntry(Generic[V]):
     """An entry of a log."""
 
     index: int
-    """The entry's position in the log, counted from 0. It never changes."""
+    """The entry's position in the log. It never changes, and no other entry ever gets it."""
     value: V
     """The entry's value, or a ``quorate.Unreadable`` if the stored bytes cannot be decoded."""
     revision: int
@@ -108,6 +109,15 @@ def _decode_row(codec: Codec, index: bytes, row: bytes) -> tuple[Any, int]:
     return codec.read(row[U64.size :]), int(U64.unpack_from(row)[0])
 
 
+async def _count_entries(source: QuerySource, start: int, end: int) -> int:
+    """Returns how many entries, also removed ones, have an index from ``start`` to before ``end``."""
+    try:
+        answer = await source.query(QueryOp.COUNT, [start, end])
+    except UpgradeNeeded:  # Such a cluster has no gaps in its indexes.
+        return end - start
+    return 0 if answer is None else _decode_index(answer.result)
+
+
 class _PagedReader(AsyncIterator[LogEntry]):
     """Iterates over the entries from the index ``next`` to the end of the log."""
 
@@ -117,7 +127,7 @@ class _PagedReader(AsyncIterator[LogEntry]):
         self, log: Log, source: QuerySource, start: int, *, may_skip: bool, follows: bool = False
     ) -> None:
         """If ``follows`` is true, the reader detects a restore of the cluster from a backup. That matters
-        because a restored log has fewer entries, so new entries reuse the indexes of the lost entries."""
+        because a restored log may lack entries that the reader has returned."""
         self._follows: Final = follows
         self._cluster = b""
         self._log: Final = log
@@ -158,8 +168,10 @@ class _PagedReader(AsyncIterator[LogEntry]):
         if answer is None:
             return False
         first = _decode_index(answer.result[: U64.size])
-        missed, self.next = first - self.next, max(first, self.next)
-        if missed > 0 and not self._may_skip:
+        is_behind = first > self.next and not self._may_skip
+        missed = await _count_entries(self._source, self.next, first) if is_behind else 0
+        self.next = max(first, self.next)
+        if missed:
             name = format_name(self._log._ref.name)
             text = f"{missed} entries of the log {name} were removed before they were read"
             raise EntriesMissed(text, missed, first)
@@ -193,8 +205,7 @@ class _PagedReader(AsyncIterator[LogEntry]):
             if self._cluster and position.cluster != self._cluster:
                 raise _Restored(
                     "the cluster was restored from a backup, or recovered: entries of the log"
-                    f" {format_name(self._log._ref.name)} that were read may be lost, and new ones have their"
-                    " indexes; read it anew"
+                    f" {format_name(self._log._ref.name)} that were read may be lost; read it anew"
                 )
             self._cluster = position.cluster
 
@@ -392,7 +403,8 @@ def _make_event_shape(codec: Codec) -> EventShape:
 class Log(PinnedHandle[V]):
     """An append-only sequence of entries, which all clients can read any number of times.
 
-    An entry has an index, from 0, which never changes. :meth:`read` reads the existing entries, and
+    An entry has an index, from 0, which never changes. Indexes are consecutive, but skip ahead after a
+    restore, and continue after the log is deleted. :meth:`read` reads the existing entries, and
     :meth:`tail` also follows new entries. :meth:`consume` follows the log as a named consumer, whose position
     the cluster remembers. After a restart of the program, or of the whole cluster, the consumer resumes where
     it stopped.
@@ -559,8 +571,10 @@ class Log(PinnedHandle[V]):
 
     async def size(self, *, read: ReadLevel | None = None) -> int:
         """Returns the number of entries."""
-        info = await self.info(read=read)
-        return info.next - info.first
+        source = QuerySource(self._port, self._ref, read or self._read)
+        info = _decode_info(await source.query(QueryOp.INFO, []))
+        span = info.next - info.first
+        return await _count_entries(source, info.first, info.next) if span > 1 else span
 
     def watch(
         self,

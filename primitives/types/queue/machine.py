@@ -19,7 +19,8 @@ from itertools import islice
 from typing import Any, Final, NamedTuple
 
 from quorate.primitives.errors import Code, InvariantViolation
-from quorate.primitives.replicated import settings
+from quorate.primitives.levels import LEVEL_OF_LASTING_NUMBERS
+from quorate.primitives.replicated import settings, transfer
 from quorate.primitives.replicated.arguments import (
     BAD_ARGS,
     BAD_VALUE,
@@ -33,7 +34,7 @@ from quorate.primitives.replicated.arguments import (
 from quorate.primitives.replicated.line import SLICE_WAITERS, WAITERS_MAX, WaitQueue
 from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
 from quorate.primitives.wire.events import EventKind
-from quorate.primitives.wire.limits import INT_MAX, PAGE_BYTES_MAX, VALUE_BYTES_MAX
+from quorate.primitives.wire.limits import PAGE_BYTES_MAX, VALUE_BYTES_MAX
 from quorate.primitives.wire.operations import (
     CLEAR,
     PAGE_BY_INDEX,
@@ -47,7 +48,6 @@ from quorate.primitives.wire.operations import (
 )
 from quorate.primitives.wire.pages import encode_page
 from quorate.primitives.wire.records import U64
-from quorate.primitives.wire.succession import choose_successor_start
 
 OFFER_MANY_MAX: Final = 200
 """The most elements that one OFFER_MANY command appends."""
@@ -119,11 +119,11 @@ def _save(ctx: Context, state: _State) -> None:
     ctx.table(_STATE_TABLE).put(b"", _STATE.pack(*state))
 
 
-def advance_state_row(row: bytes, revision: int) -> bytes:
-    """Returns the queue's state row with a higher next index. This is for a cluster that has lost writes and
-    continues at ``revision``: the indexes of the lost elements must not be reused."""
-    state: _State = tuple.__new__(_State, _STATE.unpack(row))
-    return _STATE.pack(*state._replace(tail=min(INT_MAX, choose_successor_start(state.tail, revision))))
+def _skip_to(ctx: Context, index: int) -> None:
+    """Raises the index of the next element to ``index``."""
+    state = _load_state(ctx)
+    if index > state.tail:
+        _save(ctx, state._replace(tail=index))
 
 
 def _find_first(view: View, state: _State) -> tuple[bytes, bytes]:
@@ -254,6 +254,16 @@ def _configure(ctx: Context, args: list[Any], body: bytes) -> Result:
     return settings.configure(ctx, _CONFIGURE, args, body)
 
 
+def _advance(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if not _ADVANCE.permits(args, body):
+        return BAD_ARGS
+    _skip_to(ctx, args[0])
+    return OK
+
+
+_ADVANCE: Final = transfer.describe_advance(
+    transfer.INDEX_MAX, "The next element's index is at least `to`", level=LEVEL_OF_LASTING_NUMBERS
+)
 _CONFIGURE: Final = settings.describe(Number("capacity"), "Changes the capacity; 0: no limit")
 _COMMANDS: Final[dict[int, Callable[[Context, list[Any], bytes], Result]]] = {
     Op.OFFER: _offer_one,
@@ -262,6 +272,7 @@ _COMMANDS: Final[dict[int, Callable[[Context, list[Any], bytes], Result]]] = {
     Op.TAKE: _take,
     Op.CLEAR: _clear,
     Op.CONFIGURE: _configure,
+    transfer.ADVANCE_OP: _advance,
 }
 
 
@@ -270,6 +281,7 @@ class QueueMachine(Machine):
 
     TYPE = 21
     NAME = "queue"
+    NUMBERS_LEVEL = LEVEL_OF_LASTING_NUMBERS
     OPERATIONS = Operations(
         {
             Op.OFFER: Operation(
@@ -303,6 +315,7 @@ class QueueMachine(Machine):
             ),
             Op.CLEAR: CLEAR,
             Op.CONFIGURE: _CONFIGURE,
+            transfer.ADVANCE_OP: _ADVANCE,
         },
         {
             QueryOp.PEEK: Operation(
@@ -324,6 +337,15 @@ class QueueMachine(Machine):
         **Events** have the element's index, u64, as their key.
         """,
     )
+
+    def state_to_inherit(self, view: View) -> bytes:
+        """Returns the index of the next element."""
+        tail = _load_state(view).tail
+        return U64.pack(tail) if tail else b""
+
+    def inherit(self, ctx: Context, remains: bytes) -> None:
+        """Makes the indexes continue at ``remains``."""
+        _skip_to(ctx, U64.unpack(remains)[0])
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
         """Executes a command; ``op`` is an :class:`Op` constant."""

@@ -6202,9 +6202,10 @@ func (h IDGenerator) Position(ctx context.Context) (Position, bool, error) {
 
 // Log is an append-only sequence of entries, which all clients can read any number of times.
 //
-// An entry has an index, from 0, which never changes. Read reads the existing entries, and Tail also follows
-// new entries. Consume follows the log as a named consumer, whose position the cluster remembers. After a
-// restart of the program, or of the whole cluster, the consumer resumes where it stopped.
+// An entry has an index, from 0, which never changes. Indexes are consecutive, but skip ahead after a
+// restore, and continue after the log is deleted. Read reads the existing entries, and Tail also follows new
+// entries. Consume follows the log as a named consumer, whose position the cluster remembers. After a restart
+// of the program, or of the whole cluster, the consumer resumes where it stopped.
 //
 // A log grows until it is trimmed: Retain limits the number, the size or the age of the entries, and Trim
 // removes the oldest entries. Neither waits for slow consumers. A consumer that has missed entries fails with

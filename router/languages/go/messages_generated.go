@@ -1624,7 +1624,7 @@ func getRound(m field, to **Round) {
 
 // LogEntry is an entry of a log.
 type LogEntry[V any] struct {
-	// The entry's position in the log, counted from 0. It never changes.
+	// The entry's position in the log. It never changes, and no other entry ever gets it.
 	Index int64
 
 	// The entry's value, or a [ErrUnreadable] if the stored bytes cannot be decoded.

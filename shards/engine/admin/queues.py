@@ -51,7 +51,7 @@ def list_queues(driver: GroupDriver, now_ms: int, start: bytes) -> QueuePage:
                     "assigned": state.assigned,
                     "dead": state.dead,
                     "waiting": state.waiting,
-                    "submitted": state.last,
+                    "submitted": tasks.count_submitted(view, state),
                     "completed": state.completed,
                     "oldest_s": age_s,
                 }

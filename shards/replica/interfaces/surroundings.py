@@ -36,7 +36,8 @@ class Clock(Protocol):
         reads."""
 
     def unix_ms(self) -> int:
-        """The Unix time in milliseconds, only for users' state machines. It may jump in both directions."""
+        """The Unix time in milliseconds, only for users' state machines and a new cluster's first revision.
+        It may jump in both directions."""
 
 
 class Usage(Protocol):

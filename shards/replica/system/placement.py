@@ -137,6 +137,11 @@ class Placement:
             self._machine = machine
         return by_type
 
+    def first_revision_of(self, group: GroupId) -> int:
+        """Returns the revision at which the group's log begins."""
+        state = self._cluster.state
+        return 0 if state is None or group == SYSTEM_GROUP else state.first_revision
+
     def protocol_of(self, group: GroupId) -> str:
         """The name of the consensus protocol that the group's replica must use."""
         return RAFT if group == SYSTEM_GROUP else ordering_of(self._cluster.state)

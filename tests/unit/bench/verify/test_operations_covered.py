@@ -54,8 +54,18 @@ EXEMPT: Final = {
         f"{name} {operation}": "only `quorate export` or `quorate import` sends it"
         for operation, names in {
             "ROWS": ("map", "sorted_map", "set", "sorted_set", "value", "tree", "work_queue", "machine"),
-            "ADVANCE": ("sorted_map", "sorted_set", "tree", "work_queue", "log", "id_generator"),
-            "LOAD": ("work_queue", "machine"),
+            "ADVANCE": (
+                "sorted_map",
+                "sorted_set",
+                "tree",
+                "work_queue",
+                "log",
+                "id_generator",
+                "queue",
+                "etcd",
+            ),
+            "LOAD": ("work_queue", "machine", "log"),
+            "SKIP": ("log",),
         }.items()
         for name in names
     },

@@ -16,7 +16,6 @@ import quorate
 from quorate.ops.cli.exits import DONE, FAILED, Failure
 from quorate.ops.commands.cluster.changes import until_slots_rest
 from quorate.ops.commands.cluster.recover import recover
-from quorate.primitives.host.applier import INCARNATION_SHIFT
 from quorate.primitives.wire.ids import SLOTS
 from quorate.shards.node.offline import recovering
 from quorate.shards.storage.store.directory import StoreDirectory
@@ -77,7 +76,7 @@ async def test_a_survivor_keeps_what_it_has_and_fencing_tokens_go_on(
             values = [await client.counter(name).get() for name in COUNTERS]
             assert set(values) == {0, 7}  # One of three groups had no replica on the survivor.
             async with client.lock("lock") as grant:
-                assert grant.token >> INCARNATION_SHIFT > token >> INCARNATION_SHIFT == 0
+                assert grant.token > token + 1_000_000, "above all that the lost writes can have used"
 
 
 @pytest.mark.cluster

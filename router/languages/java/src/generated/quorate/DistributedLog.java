@@ -11,7 +11,8 @@ import java.util.concurrent.CompletableFuture;
 /**
  * An append-only sequence of entries, which all clients can read any number of times.
  *
- * <p>An entry has an index, from 0, which never changes. <code>read</code> reads the existing
+ * <p>An entry has an index, from 0, which never changes. Indexes are consecutive, but skip ahead
+ * after a restore, and continue after the log is deleted. <code>read</code> reads the existing
  * entries, and <code>tail</code> also follows new entries. <code>consume</code> follows the log as a
  * named consumer, whose position the cluster remembers. After a restart of the program, or of the
  * whole cluster, the consumer resumes where it stopped.

@@ -4,7 +4,7 @@ package quorate;
 /**
  * An entry of a log.
  *
- * @param index The entry's position in the log, counted from 0. It never changes.
+ * @param index The entry's position in the log. It never changes, and no other entry ever gets it.
  *
  * @param value The entry's value, or a <code>UnreadableException</code> if the stored bytes cannot be
  * decoded.
