@@ -51,10 +51,17 @@ PYTHON_ONLY_ARGUMENTS: Final = frozenset(
 INFORMATIONAL_FIELDS: Final = ("error",)
 """Optional text fields that are only for human readers, and so must never make a call fail. Clients fix their
 encoding and truncate them, and an older service may ignore them."""
-SESSION_MOVE_FIELDS: Final = ("secret", "generation", "claims", "has_more_claims", "wants_to_leave")
+SESSION_MOVE_FIELDS: Final = (
+    "secret",
+    "generation",
+    "claims",
+    "has_more_claims",
+    "wants_to_leave",
+    "cluster",
+)
 """The fields of a ping that are used to move a session to another node. A client need not check
-``api_version`` before it sends them, because `is_movable` in the response shows whether the service supports
-them."""
+``api_version`` before it sends them, because `is_movable` and `cluster` in the response show whether the
+service supports them."""
 RESERVED_NAMES: Final = frozenset(
     {
         "target",
@@ -461,6 +468,17 @@ MESSAGES: Final = (
                 "bool",
                 doc="Asks the node to say `is_leaving` as soon as a move fails no call, or after 15 s.",
             ),
+            Field(
+                "cluster",
+                "bytes",
+                "optional",
+                doc=(
+                    "In the first ping: the latest `cluster` of an earlier session, or empty. Unless the "
+                    "cluster is that one, or was restored or recovered from it, a node refuses the session "
+                    "with ClusterMismatch, and a proxy its calls. If this field is present, a proxy sends a "
+                    "promise as soon as it learns the cluster."
+                ),
+            ),
         ],
         "A ping. Send one every second, and at least ten in each timeout.",
     ),
@@ -496,6 +514,11 @@ MESSAGES: Final = (
                 ),
             ),
             Field("trouble", "str", doc="Why another node may serve the session better; usually empty."),
+            Field(
+                "cluster",
+                "bytes",
+                doc="The cluster's id. Empty until a proxy has reached a node, and in release 1.3.",
+            ),
         ],
         "A promise. One answers each ping, and one comes unasked when a grant is lost or taken over. It "
         "leaves out a claimed grant until the grant's group has confirmed the takeover.",

@@ -134,6 +134,10 @@ class Proxy:
         other proxy to move them to."""
         return False
 
+    def cluster_id(self) -> bytes:
+        """Always empty: each session's client finds out which cluster answers at the proxy's addresses."""
+        return b""
+
     def unavailable_reason(self) -> str:
         """Always returns an empty string, which means "available". The proxy's programs have no other
         endpoint to switch to, and their sessions survive an outage."""

@@ -1,6 +1,7 @@
 """A link between two nodes is cut, while both still reach a third; or a node lags with all links up."""
 
 import math
+import os
 import threading
 from contextlib import ExitStack, closing, contextmanager
 from http.client import HTTPConnection
@@ -16,7 +17,7 @@ from quorate.shards.storage.store.rocks import RocksStore
 from quorate.shards.storage.store.space import DiskSpace
 from tests.helpers.devprocess import free_port
 from tests.helpers.waiting import GUARD_S, wait_until
-from tests.languages.api import Api
+from tests.languages.api import Api, clock
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("faults"), pytest.mark.interpreted]
 
@@ -137,6 +138,19 @@ def test_a_grpc_program_is_sent_elsewhere_only_if_it_needs_a_leader_behind_the_c
         cut.update(("n1", "n2"))
         assert "no leader of group 2" in wait_until(lambda: far.ping(held[1]).trouble)
         assert not near.ping(held[0]).trouble
+
+
+def test_a_session_that_moves_behind_the_cut_reaches_its_leader_through_another_node(
+    cut, urls, api, leaders_stay
+):
+    with connect(urls[2]) as client:
+        names = [f"lock {number}" for number in range(30)]
+        groups = {client.lock(name).acquire().release() and group_of(client, name): name for name in names}
+    with Api(api, secret="") as before, Api(api, secret="") as after:
+        grant = before.open(secret=(secret := os.urandom(32))).call("Lock.Acquire", groups[2])
+        cut.update(("n1", "n2"))
+        after.open(secret=secret, generation=1, claims=[{"held": grant.held, "ticket": grant.ticket}])
+        assert wait_until(lambda: list(after.ping(grant.held).held_until))[0] > clock()
 
 
 def group_of(client, name):

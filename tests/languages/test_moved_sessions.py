@@ -117,6 +117,20 @@ def test_a_grant_that_no_claim_names_is_released_and_cannot_be_claimed_later(pro
     assert program.until(grant) == 0 < program.until(again)
 
 
+@pytest.mark.parametrize("has_moved", [True, False], ids=["unclaimed", "missing from pings"])
+@pytest.mark.parametrize("kind", ["Lock", "Locks"])
+def test_a_lock_that_the_program_has_lost_stays_closed_for_its_delay(program, other, kind, has_moved):
+    lock = other.lock(next(NAMES))
+    target = {"name": lock.name} if kind == "Lock" else {"names": [lock.name]}
+    if not has_moved:
+        program.api.open(timeout=2)
+    program.call(f"{kind}.Acquire", {**target, "delay": 3600})
+    if has_moved:
+        program.move()
+    wait_until(lambda: program.api.ping() and lock.holder() is None)
+    assert lock.try_acquire() is None
+
+
 def test_a_release_right_after_the_move_waits_for_its_claim(program, other):
     grant = program.call("Lock.Acquire", name := next(NAMES))
     program.move(grant)
@@ -265,6 +279,8 @@ def test_the_ticket_of_another_session_gives_nothing(program, cluster, other):
     ("fields", "text"),
     [
         ({"secret": b"short"}, "16 to 64 bytes, not 5"),
+        ({"cluster": b"short"}, "16 bytes, not 5"),
+        ({"cluster": bytes(16)}, "ClusterMismatch"),
         ({"generation": 1}, "16 to 64 bytes, not 0"),
         ({"secret": bytes(16), "generation": -1}, "not -1"),
         ({"secret": bytes(16), "generation": 1, "claims": [{"held": 1, "ticket": b"x"}]}, "no valid ticket"),

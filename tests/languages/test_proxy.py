@@ -5,7 +5,7 @@ import signal
 import socket
 import subprocess
 import sys
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 
 import kubernetes_validate
@@ -147,13 +147,14 @@ def test_the_documented_sidecar_is_valid_and_serves_its_pod():
 
 
 @pytest.mark.long("languages")
-def test_calls_without_a_session_go_on_with_the_cluster_that_has_taken_the_address():
-    port = free_port(1)
-    with quorate.testing.cluster(1, groups=1, port=port) as former, proxy(former.url) as process:
+def test_calls_without_a_session_never_continue_on_another_cluster():
+    port, idling = free_port(1), "from quorate.shards.frontends.api import service\nservice.TIMEOUT_S = 0.5"
+    with quorate.testing.cluster(1, groups=1, port=port) as former, proxy(former.url, idling) as process:
         with Api(process.address) as api:
             assert api.call("Counter.Increment", "c") == 1
         former.nodes[0].kill()
         with quorate.testing.cluster(1, groups=1, port=port), Api(process.address) as api:
-            with suppress(Failed):  # It fails, unless the proxy has closed its idle client meanwhile.
-                api.call("Counter.Get", "c")
-            assert api.call("Counter.Increment", "c") == 1
+            for method in ("Counter.Get", "Counter.Increment", "Value.Watch"):
+                with pytest.raises(Failed, match="ClusterMismatch"):
+                    api.call(method, "c")
+            assert api.open().call("Counter.Increment", "c") == 1, "a new program uses the new cluster"

@@ -30,7 +30,7 @@ class Balancer:
         self.folder, self.stack, self.address = folder, stack, f"127.0.0.1:{free_port(1)}"
         self.refusing = folder / "refusing"
 
-    def start(self, node, tls=None):
+    def start(self, node, tls=None, status=503, method=""):
         paths = "".join(
             f"{kind}_temp_path .;" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
         )
@@ -45,7 +45,10 @@ class Balancer:
                 client_body_timeout 1h; grpc_read_timeout 1h;
                 server {{
                     {listen};
-                    if (-f {self.refusing}) {{ return 503; }}
+                    location ~ {method}$ {{
+                        if (-f {self.refusing}) {{ return {status}; }}
+                        grpc_pass grpc://{node.grpc_address};
+                    }}
                     location / {{ grpc_pass grpc://{node.grpc_address}; }}
                 }}
             }}""")
@@ -60,6 +63,9 @@ class Balancer:
 
     def refused_connections(self):
         return {line for line in (self.folder / "statuses").read_text().split() if line[:3] in ("400", "503")}
+
+    def count(self, status):
+        return (self.folder / "statuses").read_text().count(f"{status}:")
 
 
 @pytest.fixture(scope="module")
@@ -134,6 +140,30 @@ def test_a_refusal_moves_no_session_if_it_is_brief_or_no_other_address_works(
     assert listing.result(GUARD_S) == ["key", "value"]
     assert grant("remaining")
     assert not is_brief or not (second.folder / "statuses").read_text()
+
+
+@pytest.mark.parametrize(
+    ("method", "status", "times"),
+    [
+        *(("Watch", status, 2) for status in (400, 401, 403, 404, 408, 429, 500)),
+        ("Open", 404, 12),  # That outlasts the time for which a client waits for new credentials.
+    ],
+)
+def test_a_watch_that_has_worked_resumes_after_any_status_of_a_balancer(
+    nodes, balancers, connect, method, status, times
+):
+    balancer = balancers[0]
+    balancer.start(nodes[0])
+    entries, _ = connect()
+    event = entries("watch").begin("next")
+    balancer.refusing.touch()
+    balancer.process.terminate()
+    balancer.process.wait()
+    balancer.start(nodes[0], status=status, method=method)
+    wait_until(lambda: balancer.count(status) >= times or event.done())
+    balancer.refusing.unlink()
+    entries("put", "key", "changed")
+    assert event.result(GUARD_S)["value"] == "changed"
 
 
 @pytest.mark.parametrize("is_late", [False, True])

@@ -4,9 +4,10 @@ Each client has one write, which it repeats at any time. No write is applied twi
 applied. The previous client has no effect in a group whose answer has counted. The new client adopts the
 program's lock, and that lock's lease lasts at least until the promised time.
 
-The new client may learn of a map late, or miss versions. An answer to TAKE_OVER may be late or lost. The
-previous client always has the newest map, and never gives up. The session has the same number in both groups,
-which is the worst case. ``moved_lease.py`` covers keepalives, and the lease during a JOIN.
+The new client may learn of a map late, or miss versions. An answer to TAKE_OVER may be lost, or arrive after
+any number of maps. The previous client always has the newest map, and never gives up. The session has the
+same number in both groups, which is the worst case. ``moved_lease.py`` covers keepalives, and the lease
+during a JOIN.
 """
 
 from __future__ import annotations
@@ -36,6 +37,8 @@ class Rules(NamedTuple):
     """Likewise with the rows that have arrived and joined the registration."""
     strays_are_asked_again: bool = True
     """If a slot leaves a group before its answer has counted, the client asks the slot's new group again."""
+    strays_need_later_request: bool = True
+    """An answer covers a stray only if the client asked after it learned of the stray's latest move."""
     take_over_renews: bool = True
     """The leader renews the session's leases when the record arrives."""
     generations_name_rows_differently: bool = True
@@ -60,6 +63,8 @@ class Found(NamedTuple):
     left_at: int
     epoch: int
     rows: tuple[Row, ...]
+    asked_with: int
+    """The version of the client's map when it made the request."""
 
 
 def _with(items: tuple[T, ...], at: int, value: T) -> tuple[T, ...]:
@@ -142,7 +147,8 @@ class Takeover(NamedTuple):
         yield from self._new_client()
         for group in (0, 1):
             if not self.counted[group] or (self.is_stray and group == self.known % 2):
-                yield f"group {group + 1} applies TAKE_OVER", self._take_over(group)
+                for asked_with in {max(self.known - 1, 0), self.known}:  # The request may be late, too.
+                    yield f"group {group + 1} applies TAKE_OVER", self._take_over(group, asked_with)
             if (found := self.answers[group]) is not None:
                 yield f"the answer of group {group + 1} arrives", self._answered(group, found)
 
@@ -169,7 +175,7 @@ class Takeover(NamedTuple):
             rows = _renamed(rows)
         return self._replace(step=ACTIVE, rows=rows, copy=self.rows, fences=fences)
 
-    def _take_over(self, group: int) -> Takeover:
+    def _take_over(self, group: int, asked_with: int) -> Takeover:
         rules, after = self.rules, self
         is_owner, is_source = group == self.epoch % 2, self.step != SERVED and group == self.moves % 2
         rows = self.rows if is_owner else self.copy if is_source else ()
@@ -181,7 +187,7 @@ class Takeover(NamedTuple):
             after = after._replace(rows=rows)
         if is_source and rows and rules.frozen_is_not_answered:
             return after
-        found = Found(self.now, self.left_at[group], self.epoch if is_owner else self.moves, rows)
+        found = Found(self.now, self.left_at[group], self.epoch if is_owner else self.moves, rows, asked_with)
         return after._replace(answers=_with(self.answers, group, found))
 
     def _answered(self, group: int, found: Found) -> Takeover:
@@ -197,7 +203,8 @@ class Takeover(NamedTuple):
                 after = after._replace(incarnation=row.incarnation, sequence=row.last + 1)
                 if row.expires:
                     after = after._replace(has_lock=True, promised=max(self.promised, found.sent + TIMEOUT))
-        is_stray = self.is_stray and group != self.known % 2
+        is_current = found.asked_with == self.known or not rules.strays_need_later_request
+        is_stray = self.is_stray and not (group == self.known % 2 and is_current)
         return after._replace(counted=_with(self.counted, group, True), is_stray=is_stray)
 
     def _find(self, generation: int, incarnation: int) -> int:
@@ -228,7 +235,7 @@ class Takeover(NamedTuple):
         rules, group = self.rules, self.known % 2
         if self.known < self.version:
             is_stray = self.is_stray or (rules.strays_are_asked_again and not self.counted[group])
-            mapped = self._replace(known=self.version, is_stray=is_stray, answers=(None, None))
+            mapped = self._replace(known=self.version, is_stray=is_stray)
             yield f"the new client gets map {self.version}", mapped
         if not self.counted[group]:
             return

@@ -135,3 +135,46 @@ def test_a_first_write_is_not_mistaken_for_the_previous_clients():
     assert scene.increment(previous, name) == 2
     assert not unreached.is_fenced
     assert scene.outcome(write) == 3
+
+
+def fenced(client):
+    return {int(number) for number, group in client.core.groups.items() if group.is_fenced}
+
+
+@pytest.mark.parametrize("ending", ["turn", "deadline", "move", "close"])
+def test_a_takeover_asks_the_groups_that_calls_need_before_all_others(ending):
+    scene, postpone_ms = Scene(), 2000 if ending == "deadline" else 10**9
+    client = scene.connect(make_session_id(SECRET, 1))
+    client.core.take_over(client.now_ms(), set(), postpone_ms)
+    scene.increment(client, name := scene.name_in(2, "counter"))
+    assert fenced(client) == {2}
+    assert not client.core.groups[1].takeover_request.sends
+    if ending == "turn":
+        client.core.complete_takeover(client.now_ms())
+    elif ending == "move":
+        scene.move(name, 1)
+        client.core.node_requests.shard_map()
+    elif ending == "close":
+        client.core.end_sessions(client.now_ms())
+    scene.until(lambda: fenced(client) == {1, 2})
+
+
+def test_an_answer_counts_although_slots_have_moved_since_its_request():
+    """Only the slot that has arrived meanwhile needs another request."""
+    scene = Scene()
+    client = scene.connect(make_session_id(SECRET, 1))
+    takeover = client.core.take_over(client.now_ms(), set())
+    groups = [client.core._dispatcher.group(number) for number in (1, 2)]
+    for group in groups:
+        group.blocked_until_ms = 10**9
+    scene.until(lambda: groups[1].takeover_request is not None)
+    request, name = groups[1].takeover_request, scene.name_in(1, "counter")
+    scene.move(name, 2)
+    scene.until(lambda: client.core.shard_map.group(scene.slot(name)) == 2)
+    groups[1].blocked_until_ms = 0
+    deadline_ms = scene.heap.now_ms + scene.setting.heal_ms
+    while groups[1].takeover_request is request:  # `until` would run past the second answer.
+        assert scene.heap.now_ms < deadline_ms
+        scene._run_until(scene.heap.now_ms + 1)
+    assert (fenced(client), takeover._strays) == ({2}, {scene.slot(name)})
+    assert scene.increment(client, name) == 1

@@ -47,7 +47,7 @@ func (s *session) countStall(period time.Duration) {
 func (s *session) exchange(ctx context.Context, r *request, data []byte) ([]byte, *Error) {
 	c := &call{request: r, data: data, done: make(chan struct{})}
 	s.mu.Lock()
-	if s.endErr != nil || r.lease != nil && r.lease.isEndConfirmed && r.method.ends {
+	if s.endErr != nil || r.lease != nil && r.method.ends && r.lease.needsNoRelease() {
 		s.mu.Unlock()
 		return nil, errUnsent
 	}

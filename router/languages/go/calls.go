@@ -149,6 +149,8 @@ type Step[T any] struct {
 	get     func(field, *T)
 	result  T
 	found   bool
+
+	hasDelay bool // Its primitive is a lock with a delay.
 }
 
 // OptionalStep is a [Step] whose result may be missing.
@@ -172,6 +174,9 @@ func newStep[T any](h *handle, m *method, options []Option, get func(field, *T))
 	s := &Step[T]{request: request{link: h.link, lease: h.lease, method: m}, get: get}
 	s.data, s.err, s.outcome.err = make([]byte, 0, len(h.target)+64), h.openErr, errNoResult
 	s.earlierForms = m.byBytes
+	s.hasDelay = m.holds && slices.ContainsFunc(h.targetOptions, func(o Option) bool {
+		return o.name == WithDelay(0).name && o.value != Forever
+	})
 	if m.compares != nil {
 		s.types = map[string]reflect.Type{}
 	}
@@ -198,6 +203,9 @@ func (s *Step[T]) decode(from *session, response []byte) {
 		if f.number == firstField {
 			s.found = true
 			s.get(f, &s.result)
+			if s.hasDelay {
+				any(s.result).(interface{ asLease() *Lease }).asLease().hasDelay = true
+			}
 		}
 	}
 }

@@ -20,6 +20,9 @@
 //
 // A move must succeed before the grants expire. Otherwise they are lost, and the client opens a new session.
 //
+// If another cluster answers at all addresses, calls and streams fail with [ErrClusterMismatch]. The client
+// does continue on a cluster that was restored or recovered from its own.
+//
 // A direct client leaves a silent node if another one is healthy: after 2 s, or a tenth of the session
 // timeout if that is longer.
 //

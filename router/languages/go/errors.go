@@ -42,6 +42,8 @@ type Error struct {
 	// The underlying error, if any. ErrNotApplied: the step's error, or nil if only its condition did not
 	// hold.
 	Cause error
+
+	isOfTransport bool // It comes from the network or a balancer, not from the service.
 }
 
 func (e *Error) Error() string {
@@ -128,7 +130,22 @@ func isUnknownSession(err error) bool {
 	return errors.Is(err, ErrSessionLost) && RetryOf(err) == RetrySafe
 }
 
-func transportError(err error) *Error {
+// isOfTransport reports whether a gRPC call has ended without an answer from the service.
+func isOfTransport(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.isOfTransport
+}
+
+// asOutage returns ErrUnavailable in place of any status that the service itself has not sent.
+func asOutage(err error) error {
+	if e, ok := errors.AsType[*Error](err); ok && e.isOfTransport {
+		return &Error{Kind: ErrUnavailable, Retry: RetrySafe, Message: e.Message, isOfTransport: true}
+	}
+	return err
+}
+
+func transportError(err error) (e *Error) {
+	defer func() { e.isOfTransport = true }()
 	switch text := status.Convert(err).Message(); status.Code(err) {
 	case codes.Unauthenticated:
 		return failure(ErrUnauthenticated, RetryNever, text, nil)

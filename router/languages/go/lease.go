@@ -14,6 +14,8 @@ type Lease struct {
 	session *session
 	held    int64
 	ticket  []byte
+	// It is a lock with a delay. Once it is lost, the client leaves it to the service, which applies the delay.
+	hasDelay bool
 
 	// The session's mutex guards the rest.
 	until          int64
@@ -118,6 +120,11 @@ func (l *Lease) check(now int64) error {
 		return ErrReleased
 	}
 	return l.endErr
+}
+
+// needsNoRelease reports whether the grant is known to have ended, or must end with its delay.
+func (l *Lease) needsNoRelease() bool {
+	return l.isEndConfirmed || l.hasDelay && errors.Is(l.check(clock()), ErrSessionLost)
 }
 
 func (l *Lease) setUntil(until, now int64) {

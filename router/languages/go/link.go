@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 )
@@ -30,8 +32,9 @@ type link struct {
 	close          context.CancelFunc
 	closed         chan struct{}
 	latest         atomic.Pointer[attempt]
-	lostAt         time.Time // When the latest connection was given up.
-	failedEndpoint endpoint  // The endpoint of that connection.
+	cluster        atomic.Pointer[string] // The id of the client's cluster; nil until a service has sent it.
+	lostAt         time.Time              // When the latest connection was given up.
+	failedEndpoint endpoint               // The endpoint of that connection.
 
 	returns returnCounter
 }
@@ -81,6 +84,8 @@ func (l *link) attempt(ctx context.Context, previous *session, better *connectio
 		a.session = previous
 	}
 	var reasons []error
+	var foreign []string // The addresses at which a node of another cluster has answered.
+	mayBeOurs := false   // Whether a node has answered otherwise, or was too slow.
 	if oldChild := l.child; better != nil {
 		reasons = append(reasons, a.open(ctx, better, roundTimeout/time.Duration(len(l.addresses))))
 	} else if ctx.Err() == nil {
@@ -96,6 +101,11 @@ func (l *link) attempt(ctx context.Context, previous *session, better *connectio
 			if err == nil {
 				err = a.open(ctx, c, openTimeout)
 			}
+			if errors.Is(err, ErrClusterMismatch) {
+				foreign = append(foreign, to.address)
+			} else if !isOfTransport(err) {
+				mayBeOurs = true
+			}
 			if reasons = append(reasons, err); err == nil || isRefusal(err) || ctx.Err() != nil {
 				break
 			}
@@ -105,15 +115,32 @@ func (l *link) attempt(ctx context.Context, previous *session, better *connectio
 		return a
 	} else if ctx.Err() != nil {
 		a.err = cancelledError(ctx, RetrySafe)
+	} else if len(foreign) > 0 && !mayBeOurs && containsAll(foreign, l.addresses) {
+		// One address is not enough, since a pod of another cluster may have inherited it.
+		a.err = failure(ErrClusterMismatch, RetryNever, "another cluster has replaced the one that this client "+
+			"used at "+strings.Join(l.addresses, ", ")+", as when `quorate dev` starts again without --data: "+
+			"open a new client, or restart the program", nil)
+		if a.isRefused = true; a.session != nil { // That cluster may grant the same locks to others.
+			a.session.end(sessionLost(a.err))
+		}
 	} else if last := reasons[len(reasons)-1]; isRefusal(last) && errors.As(last, &a.err) {
 		a.isRefused = time.Since(l.lostAt) > renewTime
 	} else if last != nil {
+		for i, reason := range reasons {
+			if errors.Is(reason, ErrClusterMismatch) { // As a cause, it would make the outage look final.
+				reasons[i] = errors.New(reason.Error())
+			}
+		}
 		a.err = failure(ErrUnavailable, RetrySafe, "no session could be opened", errors.Join(reasons...))
 	}
 	if a.session != nil {
 		a.session.onFailedRound(a.isRefused)
 	}
 	return a
+}
+
+func containsAll(items, wanted []string) bool {
+	return !slices.ContainsFunc(wanted, func(one string) bool { return !slices.Contains(items, one) })
 }
 
 func isRefusal(err error) bool {
@@ -153,6 +180,9 @@ func (a *attempt) open(ctx context.Context, c *connection, openTimeout time.Dura
 	defer c.close()
 	if err == nil || !isTakeover && c.id != "" && c.ctx.Err() != nil {
 		return nil
+	}
+	if l.latest.Load() != nil { // The URL has worked before.
+		err = asOutage(err)
 	}
 	l.child.kill() // The child may be frozen, and it holds nothing that the program may still use.
 	return fmt.Errorf("%s: %w%s", c.endpoint, cmp.Or(context.Cause(c.ctx), err), l.hint(err))

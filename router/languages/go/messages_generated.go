@@ -83,6 +83,7 @@ const openRequestGeneration = 8
 const openRequestClaims = 9
 const openRequestHasMoreClaims = 10
 const openRequestWantsToLeave = 11
+const openRequestCluster = 12
 
 const openResponseSession = 1
 const openResponseClock = 2
@@ -95,6 +96,7 @@ const openResponseApiVersion = 8
 const openResponseIsMovable = 9
 const openResponseIsLeaving = 10
 const openResponseTrouble = 11
+const openResponseCluster = 12
 
 const batchRequestSession = 1
 const batchRequestCalls = 2

@@ -1,6 +1,7 @@
 package quorate
 
 import (
+	"cmp"
 	"errors"
 	"time"
 )
@@ -9,6 +10,7 @@ import (
 // each grant.
 type promise struct {
 	session, outage, trouble    string
+	cluster                     string
 	state                       State
 	apiVersion, pingedAt, until int64
 	held, heldUntil             []int64
@@ -29,6 +31,8 @@ func (c *connection) nextPromise() (p promise, err error) {
 			getStr(f, &p.outage)
 		case openResponseTrouble:
 			getStr(f, &p.trouble)
+		case openResponseCluster:
+			p.cluster = string(f.data)
 		case openResponseState:
 			p.state = State(f.data)
 		case openResponseApiVersion:
@@ -65,6 +69,9 @@ func (s *session) receivePromise(c *connection) error {
 
 // applyPromise applies a promise: it renews the session and its grants. The caller must hold s.mu.
 func (s *session) applyPromise(c *connection, p promise) {
+	if p.cluster != "" {
+		s.link.cluster.Store(&p.cluster)
+	}
 	if s.endErr != nil {
 		return
 	}
@@ -112,6 +119,7 @@ func (s *session) firstPing() [][]byte {
 	if s.link.Namespace != "" {
 		putStr(&w, openRequestNamespace, s.link.Namespace)
 	}
+	putStr(&w, openRequestCluster, *cmp.Or(s.link.cluster.Load(), new("")))
 	if s.secret != nil {
 		putBytes(&w, openRequestSecret, s.secret)
 		putInt(&w, openRequestGeneration, s.generation)

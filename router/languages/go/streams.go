@@ -24,6 +24,7 @@ type feed struct {
 	stop      func()
 	opening   *carrier // The stream's carrier, until its first response or error.
 	fault     error    // Why the latest stream did not reach the service, if it did not.
+	hasBegun  bool     // A stream has had a response or has broken, so the request itself is not at fault.
 }
 
 func (r *request) feed(ctx context.Context) *feed {
@@ -47,12 +48,15 @@ func (f *feed) next() (data []byte, err error) {
 		}
 		if err == nil {
 			if data, err = f.receive(); err == nil || err == io.EOF {
+				f.hasBegun = true
 				return data, err
 			} else if errors.Is(err, ErrUnauthenticated) { // The next session reads the token's file again.
 				err = failure(ErrSessionLost, RetrySafe, "the session's token is no longer valid", err)
 			}
 		}
-		f.stop()
+		if f.stop(); f.hasBegun {
+			err = asOutage(err)
+		}
 		// A load balancer may now be sending the session's calls to another node.
 		if f.stream = nil; isUnknownSession(err) && f.via != nil {
 			f.session.reroute(f.via, err)
@@ -69,6 +73,7 @@ func (f *feed) next() (data []byte, err error) {
 		if f.ctx.Err() == nil && (!broken || f.arguments == nil) {
 			return nil, err
 		}
+		f.hasBegun = true
 	}
 	if f.session != nil {
 		err := f.session.cancelledError(f.ctx, RetrySafe)
@@ -99,9 +104,7 @@ func (f *feed) receive() ([]byte, error) {
 // itself, as during an election, counts as reaching it.
 func (f *feed) reportOpening(err error) {
 	if f.opening != nil && f.ctx.Err() == nil {
-		f.fault = nil
-		isCutOff := errors.Is(err, ErrUnavailable) || errors.Is(err, ErrFailed)
-		if isCutOff && (f.stream == nil || len(f.stream.Trailer().Get(errorTrailer)) == 0) {
+		if f.fault = nil; isOfTransport(err) {
 			f.fault = err
 		}
 		f.via.carriers.report(f.opening, f.fault)

@@ -10,9 +10,15 @@ No other call, not even a read, goes to a group until that group has answered. T
 a write of the previous client either takes effect before the program's next call in that group, or never
 does. A group that is down does not delay calls to other groups.
 
+A session uses few groups, but must ask all. When a node fails with many sessions, these requests would delay
+the few on which grants depend. So the client can *postpone* the groups that no call needs yet. It must ask
+them soon, too: they may have entries of the session, which no claim names.
+
 The difficult case is a slot that moves during the takeover, since its rows may be missing from both groups'
 answers. So the client accepts an answer only if it matches the client's shard map. A slot is a *stray* if it
-leaves a group before that group's answer is accepted. The client then asks the slot's new group again.
+leaves a group before that group's answer is accepted. The client then asks the slot's new group again. Only a
+request that it makes after learning of the move counts for that slot. For the group's other slots an earlier
+request counts too, so moves of slots without rows cannot starve the takeover.
 
 Even so, the client cannot know all rows. A slot may move to a group that is not fenced yet, and the previous
 client may create a row there. That row's id (incarnation) is a session number, which may equal this client's
@@ -55,14 +61,30 @@ class AdoptedGrant(NamedTuple):
 class Takeover:
     """The takeover of one session, in all groups."""
 
-    __slots__ = ("_claimed", "_context", "_map_versions", "_refusal", "_strays", "adopted", "waiting")
+    __slots__ = (
+        "_asked_strays",
+        "_claimed",
+        "_context",
+        "_postponed",
+        "_postponed_until_ms",
+        "_refusal",
+        "_strays",
+        "adopted",
+        "waiting",
+    )
 
-    def __init__(self, context: SessionContext, claimed: Collection[GrantKey]) -> None:
+    def __init__(
+        self, context: SessionContext, claimed: Collection[GrantKey], postponed_until_ms: int = 0
+    ) -> None:
+        """Before ``postponed_until_ms``, the client asks only the groups that a call needs."""
         self._context: Final = context
         self._claimed: Final = claimed
         self._strays: Final[set[int]] = set()
-        self._map_versions: Final[dict[int, int]] = {}
-        """Maps each group to the version that the shard map had when TAKE_OVER was queued for that group."""
+        self._asked_strays: Final[set[int]] = set()
+        """The strays that have not moved since the latest TAKE_OVER was queued for their group."""
+        self._postponed_until_ms = postponed_until_ms
+        self._postponed: Final[dict[int, GroupSession]] = {}
+        """The groups whose first TAKE_OVER is queued, but held back."""
         self._refusal: Answer | None = None
         """The answer that refused the takeover, because a newer client has already taken over the session.
         None if there was no refusal."""
@@ -80,13 +102,29 @@ class Takeover:
             return False
         else:
             self.waiting.push(call)
+            if self._postponed.pop(group.group, None) is not None:
+                self._unblock(group)
         return True
+
+    def stop_postponing(self) -> None:
+        """Lets the requests of all groups go out."""
+        for group in self._postponed.values():
+            self._unblock(group)
+        self._postponed.clear()
+        self._postponed_until_ms = 0
+
+    def _unblock(self, group: GroupSession) -> None:
+        if group.blocked_until_ms == self._postponed_until_ms:  # Otherwise the group is in backoff.
+            group.blocked_until_ms = 0
 
     def note_moves(self, moved: Collection[int], fenced: Collection[int], previous: ShardMap) -> None:
         """Records which slots in ``moved`` have left a group before that group's TAKE_OVER answer was
         accepted. Call it before these slots pass to their new groups. ``fenced`` are the groups whose answers
         were accepted."""
         self._strays.update([slot for slot in moved if previous.group(slot) not in fenced])
+        self._asked_strays.difference_update(moved)
+        if moved:  # A grant may have moved to a postponed group.
+            self.stop_postponing()
 
     def ask(self, groups: Collection[GroupSession], shard_map: ShardMap) -> None:
         """Queues a TAKE_OVER request for each group that still needs one under ``shard_map``."""
@@ -99,13 +137,16 @@ class Takeover:
                 group.set_takeover_request(None)
             elif is_due and group.takeover_request is None and self._refusal is None:
                 self._queue_request(group, shard_map)
+                if self._postponed_until_ms and not group.is_fenced:
+                    group.blocked_until_ms = self._postponed_until_ms
+                    self._postponed[group.group] = group
 
     def _queue_request(self, group: GroupSession, shard_map: ShardMap) -> None:
         call = Call(
             CallKind.TAKE_OVER, Type.SESSION, 0, b"", encode_take_over(TakeOver(self._context.session_id))
         )
         call.group, call.slot = group.group, GROUP_SLOT
-        self._map_versions[group.group] = shard_map.version
+        self._asked_strays.update([slot for slot in self._strays if shard_map.group(slot) == group.group])
         group.set_takeover_request(call)
 
     def on_answer(self, now_ms: int, group: GroupSession, call: Call, answer: Answer) -> bool:
@@ -116,7 +157,7 @@ class Takeover:
         if answer.code == Code.DENIED and answer.revision:
             self._refusal = answer
             return True
-        if answer.code == Code.OK and self._map_versions[group.group] == shard_map.version:
+        if answer.code == Code.OK:
             session_state = decode_takeover_result(answer.result)
             lease = LeaseClock(self._context.settings, group.group, session_state.number, call.sent_ms)
             if lease.is_alive(now_ms) and _matches_map(session_state, shard_map):
@@ -148,7 +189,9 @@ class Takeover:
             is_used = row.slot in group.own.pipelines or row.slot in group.joins.pipelines
             if is_new and not is_used and row.epoch == shard_map.epoch(row.slot):
                 self._adopt_row(now_ms, group, row, lease)
-        self._strays.difference_update([one for one in self._strays if shard_map.group(one) == group.group])
+        found = [slot for slot in self._asked_strays if shard_map.group(slot) == group.group]
+        self._strays.difference_update(found)
+        self._asked_strays.difference_update(found)
 
     def _adopt_row(self, now_ms: int, group: GroupSession, row: SessionSlotState, lease: LeaseClock) -> None:
         pipeline = Pipeline(row.slot)

@@ -339,8 +339,8 @@ class Routes:
         never connected, and every given address has failed permanently, for example because it speaks another
         protocol. ``PermissionDenied`` and ``UpgradeNeeded`` take precedence, since they concern the whole
         cluster. Calls that began before the last address failed get that error too."""
-        if self.was_up:
-            return None
+        if self.was_up or all(self._endpoints[address].is_foreign for address in self._seeds):
+            return None  # For addresses of another cluster, see `mismatch`.
         errors = [error for address in self._seeds if (error := self._endpoints[address].error) is not None]
         if len(errors) < len(self._seeds):
             return None

@@ -19,14 +19,17 @@ import math
 import secrets
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, contextmanager, suppress
+from functools import partial
 from itertools import count
 from typing import Any, Final, NamedTuple, Protocol
 
 import trio
 
-from quorate.primitives.errors import ClientClosed, ClusterMismatch, Overloaded, SessionLost
+from quorate.primitives.errors import ClientClosed, Overloaded, QuorateError, SessionLost
 from quorate.primitives.handles.holding import RELEASED, Held, Interrupted
 from quorate.primitives.types.election.handle import Term
+from quorate.primitives.types.lock.handle import Grant, HeldLocks
+from quorate.primitives.types.lock.machine import Op as LockOp
 from quorate.primitives.wire.ids import GroupId
 from quorate.primitives.wire.takeovers import generation_of
 from quorate.router.client.client import Client
@@ -48,6 +51,10 @@ EARLY_S_MAX: Final = 0.25
 """In an outage, a call fails shortly before its deadline, so that its error can name the unavailable groups.
 At the deadline itself, the caller's gRPC library would report a generic timeout. The call fails early by the
 fraction ``EARLY_SHARE`` of its timeout, but by at most ``EARLY_S_MAX`` seconds."""
+POSTPONED_SHARE: Final = 0.2
+"""The longest time for which a takeover postpones the groups without claimed grants, as a fraction of the
+session timeout. Entries of the session in these groups have about a third left when it leaves a frozen
+node."""
 _PAUSE_S: Final = 0.01
 NEEDS_SESSION: Final = "this call holds something, so its target needs a session: see SessionService.Open"
 
@@ -65,6 +72,8 @@ class MoveInfo(NamedTuple):
     """The grants that the program claims from its previous node. None if the session has not moved yet."""
     is_possible: bool
     """Whether another service can take the session over; False at a proxy."""
+    turns: trio.Semaphore
+    """Limits how many of the service's sessions take over their groups without claimed grants at once."""
 
 
 class MovableStream(Protocol):
@@ -119,10 +128,13 @@ class Session:
         timeout_s: float,
         tell: Callable[[bytes], object] | None,
         moving: MoveInfo | None = None,
+        *,
+        cluster_id: bytes = b"",
     ) -> None:
         """``connect`` opens the session's client, given its session id (empty for a random id). ``tell``
         sends the program an encoded promise, which says how long its grants are valid. If ``tell`` is None,
-        the session is implicit: it can hold no grants, and ends when it is idle."""
+        the session is implicit: it can hold no grants, and ends when it is idle. With a
+        ``cluster_id``, the session's calls fail on any cluster but that one and its successors."""
         self.id: Final = secrets.token_hex(16)
         self.caller: Final = caller
         self.timeout_s: Final = timeout_s
@@ -131,6 +143,7 @@ class Session:
         """The key-value leases that end with the session. Each of them keeps the client's own lease alive."""
         self.ended: Final = trio.Event()
         self._connect: Final = connect
+        self._first_cluster_id: Final = cluster_id
         self._send_promise: Final = tell
         self._holds: Final[dict[int, _Hold]] = {}
         self.moving: Final = moving
@@ -141,6 +154,7 @@ class Session:
         self._pending_claims: Final = {} if self._claims is None else self._claims.pending
         self._trouble = ""
         self._is_leaving = self._has_moved = False
+        self._promised_cluster_id: bytes | None = None
         self._last_ping_s, self._program_clock_us = trio.current_time(), 0
         self._lifetime: Final = trio.CancelScope(deadline=self._last_ping_s + timeout_s)
         self._call_deadlines: Final[dict[trio.CancelScope, float]] = {}
@@ -167,6 +181,8 @@ class Session:
             async with self._connect(session_id) as self.client, trio.open_nursery() as self._nursery:
                 # A program does not say whether this session replaces a lost session, so assume that it does.
                 self.client.driver.core.mark_as_successor()
+                if self._first_cluster_id:
+                    self.client.driver.core.expect_cluster(self._first_cluster_id)
                 on_started()
                 try:
                     with self._lifetime:
@@ -175,6 +191,23 @@ class Session:
                     self._end()
         finally:
             self.ended.set()
+
+    @property
+    def cluster_id(self) -> bytes:
+        """The id of the session's cluster; empty until a proxy has reached a node."""
+        return self.client.driver.core.cluster_id or self._first_cluster_id
+
+    def announce_cluster(self) -> None:
+        """Tells the program its cluster as soon as that is known, and so before any call has a result. The
+        proxy may not live to answer the next ping."""
+        self._nursery.start_soon(self._announce_cluster)
+
+    async def _announce_cluster(self) -> None:
+        driver = self.client.driver
+        with suppress(QuorateError):  # The program's calls report the error.
+            await driver.outcome(driver.core.catalog.map(driver.begin()))
+            if self._promised_cluster_id not in (None, self.cluster_id):
+                self._promise_grants([])
 
     def _end(self) -> None:
         self._is_over = True
@@ -252,12 +285,6 @@ class Session:
                 self._lifetime.deadline = math.inf
             try:
                 yield
-            except ClusterMismatch:
-                if (
-                    self._send_promise is None
-                ):  # Close an implicit session, so that the next call gets a new client.
-                    self.close()
-                raise
             finally:
                 del self._call_deadlines[scope]
                 if self.batches.pop(scope, None) and self._denial is not None and not self.batches:
@@ -284,6 +311,8 @@ class Session:
 
         async def run_client(task_status: trio.TaskStatus[Client]) -> None:
             async with self._connect(b"") as client:
+                if self.cluster_id:
+                    client.driver.core.expect_cluster(self.cluster_id)
                 client.driver.core.learn_nodes(self.client.driver.core)
                 task_status.started(client)
                 await trio.sleep_forever()
@@ -354,8 +383,10 @@ class Session:
         # The takeover waits for the first ping: promises need the program's clock.
         if self._claims is not None:
             claims, self._claims, driver = self._claims, None, self.client.driver
-            takeover = driver.core.take_over(driver.begin(), claims.keys)
-            self._nursery.start_soon(claims.settle, self.client, takeover, self._add_rebuilt_grants)
+            postpone_s = POSTPONED_SHARE * self.timeout_s
+            takeover = driver.core.take_over(driver.begin(), claims.keys, int(1000 * postpone_s))
+            complete = partial(self._complete_takeover, now_s + postpone_s)
+            self._nursery.start_soon(claims.settle, self.client, takeover, self._add_rebuilt_grants, complete)
         self._lifetime.deadline = now_s + self.timeout_s  # A timeout without pings ends the session.
         for number in numbers:
             if (hold := self._holds.get(number)) is not None:
@@ -370,8 +401,20 @@ class Session:
             [one for one in numbers if one not in self._pending_claims] if self._pending_claims else numbers
         )
 
+    async def _complete_takeover(self, deadline_s: float) -> None:
+        """Takes over the groups without claimed grants when it is this session's turn. At the deadline, the
+        client asks them by itself."""
+        assert self.moving is not None
+        driver = self.client.driver
+        with trio.move_on_at(deadline_s):
+            async with self.moving.turns:
+                driver.core.complete_takeover(driver.begin())
+                while driver.core.is_taking_over:  # noqa: ASYNC110
+                    await trio.sleep(_PAUSE_S)
+
     def _promise_grants(self, numbers: Sequence[int]) -> None:
         assert self._send_promise is not None
+        self._promised_cluster_id = self.cluster_id
         state, failures = self.client.session.state, self.client.driver.core.node_requests.failures
         self._send_promise(
             encode(
@@ -387,6 +430,7 @@ class Session:
                 is_movable=self.moving is not None and self.moving.is_possible,
                 is_leaving=self._is_leaving,
                 trouble=self._trouble,
+                cluster=self._promised_cluster_id,
             )
         )
 
@@ -458,6 +502,7 @@ class Session:
             async with held:
                 try:
                     await dropped.wait()
+                    await self._forfeit(held)
                 finally:
                     if not dropped.is_set():
                         # Stopping the service also cancels this block, but then the grant is not lost: it can
@@ -469,6 +514,13 @@ class Session:
                     if not held.remaining() and not held.lost:
                         held.abandon()  # The queue counts a timed-out task as a failed attempt.
                     raise Interrupted  # Leaving the block normally would complete a queue's task.
+
+    async def _forfeit(self, held: Held) -> None:
+        """Ends locks that the program has not released, so that their delays apply."""
+        for grant in held._grants if isinstance(held, HeldLocks) else [held]:
+            if isinstance(grant, Grant) and held.remaining():
+                with suppress(QuorateError):  # Such as UpgradeNeeded. An ordinary release follows.
+                    await self.client.command(grant._ref, LockOp.FORFEIT, [grant.token], carry_on=True)
 
     @staticmethod
     async def _wait_until_dropped(dropped: trio.Event) -> None:

@@ -140,10 +140,14 @@ class Claims:
         """For each unconfirmed grant's number, an event that is set once the grant's groups have answered."""
 
     async def settle(
-        self, client: Client, takeover: Takeover, on_rebuilt: Callable[[list[RebuiltGrant]], None]
+        self,
+        client: Client,
+        takeover: Takeover,
+        on_rebuilt: Callable[[list[RebuiltGrant]], None],
+        meanwhile: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint,
     ) -> None:
         """Rebuilds each claimed grant as soon as its groups have answered, and passes the results to
-        ``on_rebuilt``."""
+        ``on_rebuilt``. Runs ``meanwhile`` while it waits for these groups."""
         driver = client.driver
         await _retry_until_success(lambda: driver.outcome(driver.core.catalog.map(driver.begin())))
         by_slots: dict[frozenset[int], list[_Claim]] = {}
@@ -156,8 +160,9 @@ class Claims:
             await driver.outcome(driver.core.catalog.probe(driver.begin(), slot))
 
         async def settle_claims(slots: frozenset[int], claims: list[_Claim]) -> None:
-            for slot in slots:  # Like any call, a probe waits until the takeover of its slot is done.
-                await _retry_until_success(partial(probe, slot))
+            async with trio.open_nursery() as probes:
+                for slot in slots:  # Like any call, a probe starts the takeover of its slot, and awaits it.
+                    probes.start_soon(_retry_until_success, partial(probe, slot))
             rebuilt = [self._rebuild(client, takeover, claim) for claim in claims]
             for claim in claims:
                 if (event := self.pending.pop(claim.number, None)) is not None:
@@ -167,6 +172,7 @@ class Claims:
         async with trio.open_nursery() as nursery:
             for slots, slot_claims in by_slots.items():
                 nursery.start_soon(settle_claims, slots, slot_claims)
+            await meanwhile()
 
     def _rebuild(self, client: Client, takeover: Takeover, claim: _Claim) -> RebuiltGrant:
         ticket, grants = claim.ticket, []

@@ -28,6 +28,7 @@ type request struct {
 	After   quorate.Position
 	Kind    string
 	Session bool
+	Delay   int64
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
 }
@@ -212,6 +213,9 @@ func (r request) call(method reflect.Value) (any, error) {
 	}
 	if r.Session {
 		in = append(in, reflect.ValueOf(quorate.WithSession()))
+	}
+	if r.Delay > 0 {
+		in = append(in, reflect.ValueOf(quorate.WithDelay(time.Duration(r.Delay)*time.Second)))
 	}
 	out := method.Call(in)
 	if len(out) == 0 {

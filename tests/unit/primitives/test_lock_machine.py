@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from quorate.primitives.errors import Code
+from quorate.primitives.levels import LEVEL_OF_FORFEITS
 from quorate.primitives.replicated.line import SLICE_WAITERS
 from quorate.primitives.types.lock import machine as locking
 from quorate.primitives.types.lock.machine import LockMachine, Op, QueryOp
@@ -301,6 +302,23 @@ def test_after_a_lost_session_the_lock_stays_closed_for_its_delay(one: OneLock) 
     assert later > token
     c.expire()
     assert one.do(b, Op.TRY_ACQUIRE).code == Code.OK, "without a delay it is free at once"
+
+
+@pytest.mark.parametrize("delay_ms", [0, 5000])
+def test_a_forfeited_lock_stays_closed_for_its_delay(one: OneLock, delay_ms: int) -> None:
+    a, b = one.sessions(2)
+    asked = one.send(a, Op.ACQUIRE_DELAYED, True, delay_ms) if delay_ms else one.send(a, Op.ACQUIRE)
+    token, place = one.token(a, asked), one.send(b, Op.ACQUIRE)
+    assert one.do(a, Op.FORFEIT, token).code == Code.BAD_REQUEST, "as in release 1.3"
+    one.group.entry_level = LEVEL_OF_FORFEITS
+    assert one.do(b, Op.FORFEIT, token).code == Code.CONDITION
+    assert one.do(a, Op.FORFEIT, token).code == Code.OK
+    assert one.do(a, Op.RELEASE, token).code == Code.CONDITION
+    if delay_ms:
+        one.group.advance(delay_ms)
+        assert one.token(b, place) is None
+        one.group.advance(1)
+    assert one.holder() == (b.number, one.token(b, place))
 
 
 def test_a_delay_ends_unnoticed_and_a_release_needs_none(one: OneLock) -> None:

@@ -41,6 +41,7 @@ EXEMPT: Final = {
     "sorted_map HAS_RANGE": "only `atomically` sends it, like HAS_NUMBER",
     "work_queue SUBMIT_KEYED": "histories record no keys of tasks; test_work_queue_keys.py has a model",
     "group PUT_BACK": "only the gRPC API sends it, after a takeover; test_moved_sessions.py checks it",
+    "lock FORFEIT": "only the gRPC API sends it, for a lost grant; test_moved_sessions.py checks it",
     **{
         f"machine {operation}": "histories record neither a state machine's version nor its timers"
         for operation in ("UPGRADE", "VERSION", "FAILED", "RETRY", "DROP")

@@ -47,6 +47,7 @@ final class Wire {
     static final int OPEN_REQUEST_CLAIMS = 9;
     static final int OPEN_REQUEST_HAS_MORE_CLAIMS = 10;
     static final int OPEN_REQUEST_WANTS_TO_LEAVE = 11;
+    static final int OPEN_REQUEST_CLUSTER = 12;
     static final int OPEN_RESPONSE_SESSION = 1;
     static final int OPEN_RESPONSE_CLOCK = 2;
     static final int OPEN_RESPONSE_UNTIL = 3;
@@ -58,6 +59,7 @@ final class Wire {
     static final int OPEN_RESPONSE_IS_MOVABLE = 9;
     static final int OPEN_RESPONSE_IS_LEAVING = 10;
     static final int OPEN_RESPONSE_TROUBLE = 11;
+    static final int OPEN_RESPONSE_CLUSTER = 12;
     static final int BATCH_REQUEST_SESSION = 1;
     static final int BATCH_REQUEST_CALLS = 2;
     static final int BATCH_RESPONSE_RESULTS = 1;

@@ -7,9 +7,11 @@ import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Queue;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.stream.Stream;
 
@@ -55,6 +57,10 @@ final class Addresses {
     /** The address at which the previous connection broke. Each round tries it last. */
     private Address lastBroken;
     private int rounds;
+    /** The names at which a node of another cluster has answered in this round. */
+    private final Set<String> foreign = new HashSet<>();
+    /** Whether a node has answered otherwise in this round, or was too slow. */
+    private boolean mayBeOurs;
     /**
      * Whether the first round has begun. An attempt at the node that the alarm has chosen comes before it.
      */
@@ -73,16 +79,29 @@ final class Addresses {
             if (resolved.remove(lastBroken)) resolved.add(lastBroken);
             round.addAll(resolved);
             hasBegun = true;
+            foreign.clear();
+            mayBeOurs = false;
             return round.remove();
         });
     }
 
-    /** Notes a failed attempt. Returns whether it was the last of its round. */
-    boolean recordFailure() {
+    /**
+     * Notes a failed attempt, whose address is null if it made no connection. Returns whether it was the last
+     * of its round.
+     */
+    boolean recordFailure(Address address, QuorateException why) {
+        if (why instanceof ClusterMismatchException) foreign.add(address.name());
+        else if (!why.isOfTransport) mayBeOurs = true;
         boolean isLast = hasBegun && round.isEmpty();
         if (isLast) rounds++;
         return isLast;
     }
+
+    /**
+     * Whether the round has shown that another cluster has replaced the client's. One address is not enough,
+     * since a pod of another cluster may have inherited it.
+     */
+    boolean areForeign() { return !mayBeOurs && !foreign.isEmpty() && foreign.containsAll(known.keySet()); }
 
     /** How many whole rounds have failed since the last session. */
     int failedRounds() { return rounds; }

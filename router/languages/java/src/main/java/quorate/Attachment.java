@@ -157,6 +157,8 @@ final class Attachment {
                 + "for this client: upgrade it to release 1.3 or later", Retry.SAFE));
             return;
         }
+        byte[] cluster = in.one(Wire.OPEN_RESPONSE_CLUSTER, Codec.BYTES);
+        if (cluster.length > 0) link.cluster = cluster;
         boolean isMovable = in.one(Wire.OPEN_RESPONSE_IS_MOVABLE, Codec.BOOL);
         if (id == null && session.isMoving) {
             if (isMovable) session.settle(true);
@@ -254,6 +256,7 @@ final class Attachment {
     void onStreamError(QuorateException error) {
         if (isOver || isLeaving) return;
         var why = error == null ? unavailable("the session has ended") : error;
+        if (link.hasConnected()) why = Streams.asOutage(why); // The URL has worked before.
         if (isUnknownSession(why) && !isOpen && Clock.now() < until) {
             String text = "a balancer at " + connection.address() + " spreads the calls of a session over "
                 + "several nodes. Let it hash the header " + Streams.AFFINITY.name() + " or balance "

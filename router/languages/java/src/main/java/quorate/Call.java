@@ -20,7 +20,7 @@ final class Call implements Order.Entrant {
     final boolean outlives;
     /** Whether the call was made from a callback. */
     final boolean isNested = Threads.isInCallback();
-    private final long thread = Thread.currentThread().getId();
+    private final long thread = Thread.currentThread().threadId();
     private final Link link;
     private final List<Request.Part> parts;
     private final boolean isTransaction;
@@ -69,6 +69,10 @@ final class Call implements Order.Entrant {
     Call start() {
         if (parts.stream().anyMatch(one -> isTooLarge(one.bytes()))) {
             outcome.complete(tooLarge());
+            return this;
+        }
+        if (!isTransaction && request.ended.stream().anyMatch(held -> held.hasDelay && held.isLost())) {
+            link.loop.execute(this::onSessionLost);
             return this;
         }
         if (endsGrants()) request.session.claims.endings.add(this);

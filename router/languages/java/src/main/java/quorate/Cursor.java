@@ -35,7 +35,7 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
     private static final long PAUSE_MICROS = 100_000;
     final Request request;
     private final Function<Fields, T> read;
-    private final long thread = Thread.currentThread().getId();
+    private final long thread = Thread.currentThread().threadId();
     /** The current gRPC call; null between two calls. */
     private Feed feed;
     private volatile Cleaner.Cleanable cancel;
@@ -46,6 +46,8 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
     boolean mustAsk;
     /** For a consumer: maps each thread's id to the index of its last entry, until that thread asks again. */
     final Map<Long, Long> inProgress = new HashMap<>();
+    /** Whether a gRPC call has had a response or has broken, so the request itself is not at fault. */
+    private boolean hasWorked;
     private long pauseUntil = Long.MIN_VALUE;
     volatile boolean isClosed;
     boolean hasBegun;
@@ -107,7 +109,8 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
             throw QuorateException.interrupted();
         }
         if (arrival == null) return false;
-        var error = arrival.error();
+        var error = hasWorked ? Streams.asOutage(arrival.error()) : arrival.error();
+        hasWorked = true;
         if (arrival.response() != null) {
             feed.makeRoom();
             try {
@@ -131,7 +134,7 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
 
     /** Returns the request for a consumer's next entry. */
     private byte[] buildNextRequest() {
-        inProgress.remove(Thread.currentThread().getId());
+        inProgress.remove(Thread.currentThread().threadId());
         Long first = inProgress.values().stream().min(Long::compare).orElse(null);
         return new Fields().putPresent(Wire.CONSUME_FROM, Codec.INT, first).bytes();
     }

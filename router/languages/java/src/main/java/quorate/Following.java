@@ -97,7 +97,7 @@ final class Following<T> extends Cursor<T> {
         expected = entry.one(Wire.ENTRY_INDEX, Codec.INT) + 1;
         revision = entry.one(Wire.ENTRY_REVISION, Codec.INT);
         mustAsk = isConsumer;
-        if (isConsumer) inProgress.put(Thread.currentThread().getId(), expected - 1);
+        if (isConsumer) inProgress.put(Thread.currentThread().threadId(), expected - 1);
     }
 
     private static QuorateException replacedError() {

@@ -17,6 +17,11 @@ public abstract class Held implements AutoCloseable {
     final byte[] ticket;
     /** For a membership: whether a message may have been lost with a node. Only the loop uses it. */
     boolean isReceiving;
+    /**
+     * Whether it is a lock with a delay. Once it is lost, the client leaves it to the service, which applies
+     * the delay.
+     */
+    volatile boolean hasDelay;
     final Request.Target target;
     /** A private lock, since the program may lock {@code this} for as long as it likes. */
     private final Object lock = new Object();

@@ -64,6 +64,8 @@ final class Link {
     private final Set<Attachment> attachments = new LinkedHashSet<>();
     /** The connection that the alarm has chosen for the next attempt. */
     private Endpoints.Connection chosen;
+    /** The id of the client's cluster; empty until a service has sent it. */
+    byte[] cluster = {};
     private boolean willFlush;
     private long lostAt;
     /** Why there is no session; null if there is one. */
@@ -190,7 +192,7 @@ final class Link {
                 return;
             }
             lose(why.getMessage());
-        } else if (!onAttemptFailed(why)) {
+        } else if (!onAttemptFailed(previous == null ? null : previous.connection.address(), why)) {
             return;
         }
         double millis = (25 << Math.min(5, addresses.failedRounds())) * (0.5 + Math.random());
@@ -198,11 +200,11 @@ final class Link {
     }
 
     /** Handles a failed connection attempt. Returns whether to try again. */
-    private boolean onAttemptFailed(QuorateException why) {
+    private boolean onAttemptFailed(Addresses.Address address, QuorateException why) {
         boolean isRefused = why instanceof PermissionDeniedException
             || why instanceof InvalidArgumentException || why instanceof UpgradeNeededException;
         endpoints.onFailedAttempt();
-        boolean hasEachFailed = addresses.recordFailure();
+        boolean hasEachFailed = addresses.recordFailure(address, why);
         if (!connected.isDone()) {
             reasons.add(why.getMessage());
             if (isRefused || hasEachFailed) {
@@ -210,9 +212,14 @@ final class Link {
                     Wire.error(why.kind(), "cannot connect: " + String.join("; ", reasons), why.retry));
                 return false;
             }
+        } else if (hasEachFailed && addresses.areForeign()) {
+            outage = "another cluster has replaced the one that this client used at "
+                + String.join(", ", endpoints.names()) + ", as when `quorate dev` starts again without --data: "
+                + "open a new client, or restart the program";
+            if (session.isMoving) lose(outage); // That cluster may grant the same locks to others.
+            failWaiting(new ClusterMismatchException(outage, Retry.NEVER));
         } else if (isRefused && Clock.now() - lostAt > RENEW_MICROS) {
-            drain(waiting, call -> call.finish(why.copy()));
-            drain(waitingFeeds, feed -> feed.end(why.copy()));
+            failWaiting(why);
         }
         if (hasEachFailed) {
             var probes = waiting.stream().filter(call -> call.request.path.equals(Quorate.REACH)).toList();
@@ -220,6 +227,11 @@ final class Link {
             probes.forEach(call -> call.finish(new UnavailableException(outage, Retry.SAFE)));
         }
         return true;
+    }
+
+    private void failWaiting(QuorateException why) {
+        drain(waiting, call -> call.finish(why.copy()));
+        drain(waitingFeeds, feed -> feed.end(why.copy()));
     }
 
     /** Abandons the current connection, and takes the session over on this one. */

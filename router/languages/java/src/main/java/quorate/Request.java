@@ -8,6 +8,7 @@ import java.util.Collection;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.function.Function;
 
 /** The arguments of a call or of a handle, as generated methods collect them. */
@@ -231,6 +232,13 @@ final class Request {
             parts.add(new Part(out.toByteArray(), first));
         } while (next < members.size());
         members.clear();
-        return new Step<>(checked(), parts, read);
+        boolean hasDelay = ticket != 0 && target.named.get("delay") != null;
+        return new Step<>(checked(), parts, hasDelay ? read.andThen(Request::markDelayed) : read);
+    }
+
+    private static <T> T markDelayed(T result) {
+        Object grant = result instanceof Optional<?> maybe ? maybe.orElse(null) : result;
+        if (grant instanceof Held held) held.hasDelay = true;
+        return result;
     }
 }

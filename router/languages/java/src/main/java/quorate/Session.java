@@ -56,6 +56,7 @@ final class Session {
         if (isMoving) generation++;
         var messages = isMoving ? claims.buildMessages() : List.of(new Fields());
         var first = messages.get(0).addAll(link.greeting);
+        first.put(Wire.OPEN_REQUEST_CLUSTER, Codec.BYTES, link.cluster);
         if (secret != null) {
             first.put(Wire.OPEN_REQUEST_SECRET, Codec.BYTES, secret)
                 .put(Wire.OPEN_REQUEST_GENERATION, Codec.INT, generation);

@@ -89,7 +89,7 @@ final class Streams {
         if (error != null) return QuorateException.of(Fields.parse(error, null));
         return switch (status.getCode()) {
             case OK -> null;
-            case UNIMPLEMENTED -> QuorateException.invalid(reason(status, hint));
+            case UNIMPLEMENTED -> ofTransport(QuorateException.invalid(reason(status, hint)));
             case RESOURCE_EXHAUSTED -> unavailable(carrier, reason(status, hint));
             default -> cutOff(carrier, reason(status, hint));
         };
@@ -111,7 +111,16 @@ final class Streams {
     }
 
     static QuorateException cutOff(Endpoints.Connection carrier, String why) {
-        var error = unavailable(carrier, why);
+        return ofTransport(unavailable(carrier, why));
+    }
+
+    /** Returns an outage in place of any status that the service itself has not sent. */
+    static QuorateException asOutage(QuorateException error) {
+        if (error == null || !error.isOfTransport) return error;
+        return ofTransport(new UnavailableException(error.getMessage(), Retry.SAFE));
+    }
+
+    private static QuorateException ofTransport(QuorateException error) {
         error.isOfTransport = true;
         return error;
     }
