@@ -168,6 +168,9 @@ async def write(client: quorate.Client, url: str, level: int, name: str) -> None
     if level >= 16:
         for value in ("first", "duplicate"):
             await client.work_queue(f"tasks {name}").submit(value, key="key")
+    if level >= 17:
+        await client.log("renewed").delete()
+        await client.log("renewed").append_many([name, name])
 
 
 async def _read_map(entries: quorate.Map) -> dict[str, Any]:
@@ -209,6 +212,8 @@ async def read(client: quorate.Client, level: int, names: list[str]) -> dict[str
         found["parts"] = await client.map("parts", pinned=True).get("report")
     if level >= 14:
         found["accounts"] = [await client.counter(account).get() for account in "abcd"]
+    if level >= 17:
+        found["renewed"] = [[entry.index, entry.value] async for entry in client.log("renewed").read()]
     return found
 
 

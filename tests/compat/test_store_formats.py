@@ -28,6 +28,7 @@ from tests.compat import (
     state_of_level_14,
     state_of_level_15,
     state_of_level_16,
+    state_of_level_17,
     types_of_level_3,
 )
 from tests.compat.everything import WRITTEN, read
@@ -240,3 +241,11 @@ def test_a_store_of_level_16_has_one_namespace_as_rows_and_the_other_only_in_its
     assert [trace for trace in stored if trace not in rows] == []
     assert [trace for trace in logged if trace in rows or trace not in entries] == []
     assert len(entries) > state_of_level_16.PAGES * state_of_level_16.PAGE_BYTES, "the effects in parts"
+
+
+@pytest.mark.slow
+async def test_a_store_of_level_17_opens_with_its_high_water_marks_and_gaps(tmp_path: Path) -> None:
+    unpack(FIXTURES / "store_level_17.tar.xz", tmp_path)
+    with serving(tmp_path / "data") as url:
+        async with quorate.connect(url, session_timeout=GUARD_S) as client:
+            await state_of_level_17.check(client)

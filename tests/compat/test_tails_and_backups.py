@@ -102,7 +102,7 @@ def test_each_recording_has_acknowledged_writes_as_rows_and_others_only_in_a_tai
     assert [key for key in logged if key.encode() in rows or key.encode() not in entries] == []
 
 
-@each_of(SINGLE_NODES, in_every_run=["level_1", "level_15", "level_16"])
+@each_of(SINGLE_NODES, in_every_run=["level_1", "level_15", "level_16", "level_17"])
 def test_a_killed_node_opens_with_every_acknowledged_write_and_takes_new_ones(
     tmp_path: Path, name: str
 ) -> None:
