@@ -59,7 +59,8 @@ class ClientClosed(Unavailable):
 
 class ClusterMismatch(Unavailable):
     """The client's addresses now belong to another cluster, as after `quorate dev` restarted with new data.
-    That cluster has none of the client's data or locks. Open another client to use it."""
+    That cluster has none of the client's data or locks. Open another client to use it. A new Python client
+    also raises it if its addresses lead to two different clusters."""
 
     retry = Retry.NEVER
 

@@ -299,8 +299,9 @@ const ErrCancelled Kind = "Cancelled"
 const ErrClientClosed Kind = "ClientClosed"
 
 // ErrClusterMismatch: the client's addresses now belong to another cluster, as after quorate dev restarted
-// with new data. That cluster has none of the client's data or locks. Open another client to use it. It is a
-// kind of [ErrUnavailable].
+// with new data. That cluster has none of the client's data or locks. Open another client to use it. A new
+// Python client also raises it if its addresses lead to two different clusters. It is a kind of
+// [ErrUnavailable].
 const ErrClusterMismatch Kind = "ClusterMismatch"
 
 // ErrCommandRefused: the command is not allowed in the current state. For example, a lease has ended, or your

@@ -340,6 +340,13 @@ class Connections:
         if link is not None:
             self._to_dial.append((link.connection, link.address))
 
+    def dial_seed(self, now_ms: int, address: str) -> NodeLink:
+        """Returns the connection to an address that the user gave. Dials it if there is none."""
+        link, is_new = self.routes.dial_seed(now_ms, address)
+        if is_new:
+            self._to_dial.append((link.connection, link.address))
+        return link
+
     def probe(self, now_ms: int, link: NodeLink, *, is_new: bool = False) -> None:
         """Checks whether a node is alive by requesting its shard map, which it answers at once. The node
         sends the map only if it is newer than the client's. On a new connection (``is_new``), the client asks

@@ -286,12 +286,13 @@ class Routes:
         "_lost_ms",
         "_next_connection",
         "_random",
-        "_seeds",
         "_settings",
         "awaits_standby",
+        "conflict",
         "leaders",
         "links",
         "nodes",
+        "seeds",
         "shard_map",
         "was_up",
     )
@@ -316,8 +317,11 @@ class Routes:
         self.shard_map: ShardMap | None = None
         self.was_up = False
         """Whether any node has ever accepted the session."""
-        self._seeds: Final = list(dict.fromkeys(seeds))
-        for address in self._seeds:
+        self.conflict: ClusterMismatch | None = None
+        """The error with which all calls fail if the new client has found two clusters at its addresses."""
+        self.seeds: Final = list(dict.fromkeys(seeds))
+        """The addresses that the user gave."""
+        for address in self.seeds:
             self._endpoint(address)
 
     def add_addresses(self, addresses: Sequence[str]) -> None:
@@ -339,10 +343,12 @@ class Routes:
         never connected, and every given address has failed permanently, for example because it speaks another
         protocol. ``PermissionDenied`` and ``UpgradeNeeded`` take precedence, since they concern the whole
         cluster. Calls that began before the last address failed get that error too."""
-        if self.was_up or all(self._endpoints[address].is_foreign for address in self._seeds):
+        if self.conflict is not None:
+            return self.conflict
+        if self.was_up or all(self._endpoints[address].is_foreign for address in self.seeds):
             return None  # For addresses of another cluster, see `mismatch`.
-        errors = [error for address in self._seeds if (error := self._endpoints[address].error) is not None]
-        if len(errors) < len(self._seeds):
+        errors = [error for address in self.seeds if (error := self._endpoints[address].error) is not None]
+        if len(errors) < len(self.seeds):
             return None
         for error in errors:
             if isinstance(error, (PermissionDenied, UpgradeNeeded)):
@@ -362,11 +368,14 @@ class Routes:
         """The error with which all calls fail if another cluster has replaced the client's cluster, or else
         None. It is set if every address that the user gave belongs to another cluster, and all other known
         addresses refuse connections. One foreign address among several is not enough, since a pod of another
-        cluster may have inherited that address."""
-        if not self.is_refused or not all(self._endpoints[address].is_foreign for address in self._seeds):
+        cluster may have inherited that address. A new client cannot tell which one is foreign; see
+        ``conflict``."""
+        if self.conflict is not None:
+            return self.conflict
+        if not self.is_refused or not all(self._endpoints[address].is_foreign for address in self.seeds):
             return None
         return ClusterMismatch(
-            f"another cluster has replaced the one that this client used at {', '.join(self._seeds)}, as when"
+            f"another cluster has replaced the one that this client used at {', '.join(self.seeds)}, as when"
             " `quorate dev` starts again without --data: open a new client, or restart the program"
         )
 
@@ -441,6 +450,11 @@ class Routes:
         if endpoint.link is not None or endpoint.retry_ms > now_ms:
             return None
         return self._open(endpoint, now_ms)
+
+    def dial_seed(self, now_ms: int, address: str) -> tuple[NodeLink, bool]:
+        """Returns the connection to an address that the user gave, and whether it has yet to be opened."""
+        endpoint = self._endpoints[address]
+        return (self._open(endpoint, now_ms), True) if endpoint.link is None else (endpoint.link, False)
 
     def _open(self, endpoint: _Endpoint, now_ms: int) -> NodeLink:
         self._dialed_ms = now_ms
@@ -528,7 +542,7 @@ class Routes:
             current_addresses = {
                 self._endpoint(node.client_address).address for node in shard_map.nodes.values()
             }
-            current_addresses.update(self._seeds)
+            current_addresses.update(self.seeds)
             for address in [address for address in self._endpoints if address not in current_addresses]:
                 if self._endpoints[address].link is None:  # Its node has left the cluster.
                     del self._endpoints[address]

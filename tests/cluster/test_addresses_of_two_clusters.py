@@ -1,0 +1,72 @@
+"""A new client does not choose between two clusters that answer at its addresses."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterator
+from contextlib import ExitStack
+
+import pytest
+import trio
+
+import quorate
+from quorate.router.session.network import survey
+from tests.helpers.devprocess import free_port
+from tests.helpers.devprocess import quorate as command
+from tests.helpers.waiting import GUARD_S
+
+pytestmark = pytest.mark.cluster
+
+
+@pytest.fixture(scope="module")
+def ports(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[int, int]]:
+    """The client ports of two clusters, whose only nodes have the same name."""
+    first = free_port(2)
+    with ExitStack() as stack:
+        for port in first, first + 1:
+            data = tmp_path_factory.mktemp("data")
+            config = quorate.ReplicaConfig(name="n1", data=data, listen=f"127.0.0.1:{port}", groups=1)
+            stack.enter_context(quorate.blocking.Replica(config)).ready(timeout=GUARD_S)
+        yield first, first + 1
+
+
+@pytest.fixture
+def patient(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Clients in this process wait for a node however busy the host is."""
+    monkeypatch.setattr(survey, "SURVEY_MS", int(GUARD_S * 2000))
+
+
+@pytest.mark.interpreted
+@pytest.mark.usefixtures("patient")
+@pytest.mark.parametrize("host", ["127.0.0.1", "localhost"])
+async def test_every_call_of_a_client_fails(ports: tuple[int, int], host: str) -> None:
+    with trio.fail_after(GUARD_S):
+        async with quorate.connect(f"quorate://{host}:{ports[0]},{host}:{ports[1]}") as client:
+            for call in client.lock("l").try_acquire, client.counter("c").increment, client.status:
+                with pytest.raises(quorate.ClusterMismatch, match="belong to different clusters") as raised:
+                    await call()
+                assert all(f"{host}:{port}" in str(raised.value) for port in ports)
+
+
+@pytest.mark.interpreted
+@pytest.mark.usefixtures("patient")
+def test_a_blocking_client_fails(ports: tuple[int, int]) -> None:
+    url = f"quorate://127.0.0.1:{ports[0]},127.0.0.1:{ports[1]}"
+    with quorate.blocking.connect(url) as client, pytest.raises(quorate.ClusterMismatch):
+        client.counter("c").add(1, timeout=GUARD_S)
+
+
+@pytest.mark.interpreted
+@pytest.mark.usefixtures("patient")
+@pytest.mark.parametrize("other", ["closed", "alias"])
+async def test_an_address_that_answers_ends_the_wait(ports: tuple[int, int], other: str) -> None:
+    address = f"127.0.0.1:{free_port(1)}" if other == "closed" else f"localhost:{ports[0]}"
+    with trio.fail_after(GUARD_S):
+        async with quorate.connect(f"quorate://127.0.0.1:{ports[0]},{address}") as client:
+            assert await client.counter("c").increment()
+
+
+def test_a_silent_address_does_not_keep_a_command_from_its_cluster(ports: tuple[int, int]) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        url = f"quorate://127.0.0.1:{ports[0]},127.0.0.1:{silent.getsockname()[1]}"
+        assert command("counter", "add", "silent", url=url).stdout == "1\n"
