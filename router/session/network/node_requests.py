@@ -175,6 +175,7 @@ class NodeRequests:
         for call in self._unsent:
             if call.type == _REACH:
                 self._dispatcher.context.finish(call, Answer(Code.OK, Revision(0), b""))
+                self._connections.wake_by(now_ms, now_ms)  # Only the next poll reports the call.
                 continue
             if call.type == _MAP:
                 maps_due = self._map_waits[call] = {}

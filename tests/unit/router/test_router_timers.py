@@ -80,3 +80,15 @@ def test_a_closing_session_rests_while_it_waits_for_the_map() -> None:
     driver.pass_ms(driver.core.settings.keepalive_ms + 100)
     driver.thaw()
     driver.run(lambda: driver.core.end_sessions(driver.now_ms))
+
+
+@pytest.mark.parametrize("addresses", [("node1:1",), ("node1:1", "node2:1", "node9:1")])
+def test_a_reached_node_is_reported_without_waiting_for_a_timer(addresses: tuple[str, ...]) -> None:
+    driver = Driver(ModelCluster(nodes=2, groups=1), addresses=addresses)
+    driver.unreachable = {2, 9}
+    call = driver.core.node_requests.reach(driver.now_ms)
+    driver.run(lambda: call.done)
+    reached_ms = driver.now_ms
+    while call not in driver.outcomes:
+        driver.step()
+    assert driver.now_ms <= reached_ms + 1
