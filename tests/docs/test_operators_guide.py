@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import re
+import signal
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
-from quorate.testing import cluster
-from tests.helpers.devprocess import ROOT
+from quorate.bench.harness.nodes.cluster import NAMES, Cluster
+from tests.helpers.devprocess import ROOT, free_port
 from tests.helpers.page_examples import commands, matches
 from tests.helpers.page_shell import Shell
 
@@ -25,8 +26,9 @@ PAGES = [ROOT / "docs" / "run" / f"{name}.md" for name in ("cluster", "change", 
 
 def follow(page: Path, run: Callable[[str], str], lose: Callable[[str], None]) -> int:
     """Runs a page's commands, and loses nodes where it says so. Returns the number of commands."""
-    count = 0
-    for step in STEP.finditer(page.read_text(encoding="utf-8")):
+    count, port = 0, free_port(3)
+    text = page.read_text(encoding="utf-8").replace(":7460", f":{port}").replace(":7560", f":{port + 100}")
+    for step in STEP.finditer(text):
         if step["lost"]:
             lose(step["lost"])
             continue
@@ -38,16 +40,23 @@ def follow(page: Path, run: Callable[[str], str], lose: Callable[[str], None]) -
 
 
 def test_the_guides_commands_do_what_it_shows(tmp_path: Path) -> None:
-    with cluster(3) as running:
-        shell = Shell(tmp_path, running.url)
-        nodes = {node.name: node for node in running.nodes}
-        try:
-            assert sum(follow(page, shell.run, lambda name: nodes[name].kill()) for page in PAGES) > 20
-        finally:
-            # If a new node cannot start, the page waits for it in silence.
-            print(*(log.read_text() for log in sorted(tmp_path.glob("*.log"))))
-            shell.end()
-            nodes["n3"].kill()  # It has left the cluster, and so has ended by itself.
+    # `member add` picks the ports just above the cluster's. They must be reserved too, and lie outside the
+    # range of outgoing connections, or one of those may take them before the new node listens.
+    running = Cluster(tmp_path, free_port(9), groups=4)
+    shell = Shell(tmp_path, running.url())
+
+    def lose(name: str) -> None:
+        running.nodes.pop(name).end(signal.SIGKILL)
+
+    try:
+        running.start(*NAMES)
+        running.wait_until_ready(*NAMES)
+        assert sum(follow(page, shell.run, lose) for page in PAGES) > 20
+    finally:
+        # If a new node cannot start, the page waits for it in silence.
+        print(*(log.read_text() for log in sorted(tmp_path.glob("*.log"))))
+        shell.end()
+        running.stop()
 
 
 def test_every_block_for_three_nodes_is_followed() -> None:
