@@ -21,11 +21,11 @@ SURVEY_MS: Final = 500
 class Survey:
     """The check of a new client's addresses. It runs once, before the client uses any connection."""
 
-    __slots__ = ("_awaited", "_connections", "_deadline_ms", "_held", "has_begun")
+    __slots__ = ("_awaited", "_connections", "_deadline_ms", "_held", "is_due")
 
     def __init__(self, connections: Connections) -> None:
         self._connections: Final = connections
-        self.has_begun = False
+        self.is_due = True
         self._deadline_ms = 0
         self._awaited: list[NodeLink] = []
         """The connections to the unexplained addresses. The list is empty unless the check is running."""
@@ -34,7 +34,7 @@ class Survey:
 
     def begin(self, now_ms: int, link: NodeLink, shard_map: ShardMap) -> None:
         """Dials the user's addresses that the first map, from ``link``, does not explain."""
-        self.has_begun = True
+        self.is_due = False
         seeds = self._connections.routes.seeds
         listed = {node.client_address for node in shard_map.nodes.values()}
         # If the user names the nodes differently than they name themselves, only their number is telling.
