@@ -183,6 +183,8 @@ STREAMS = {
         )
     },
 }
+CALLING = ("wait_for", "tail", "consume", "observe", "messages")
+"""These streams also make calls, whose answers move all streams of their client. So each has its own."""
 
 
 # --- Stories ------------------------------------------------------------------------------------------------
@@ -237,16 +239,18 @@ async def keep_to(story, client, others):
 
 @asynccontextmanager
 async def watching(story, at_leader):
-    first, client, member = await story.clients(3)
+    first, client = await story.clients(2)
     await trio.sleep(10)  # Leaderships go to their places.
     leader = next(one["leader"] for one in (await first.status())["groups"] if one["group"] == GROUP)
     victim = leader if at_leader else leader % len(story.cluster.nodes) + 1
     other = next(node for node in story.cluster.nodes if node not in (leader, victim))
     scene = Scene(story, Reader(story, first, other), Reader(story, client, victim), leader)
     await change_all(scene.writer, 0)
-    # The answers that bring messages would make their client move all its streams.
-    readers = dict.fromkeys(STREAMS, scene.reader) | {"messages": Reader(story, member, victim)}
-    detours = [*await keep_to(story, client, scene.others), *await keep_to(story, member, scene.others)]
+    readers, detours = dict.fromkeys(STREAMS, scene.reader), await keep_to(story, client, scene.others)
+    for name in CALLING:
+        (own,) = await story.clients(1)
+        readers[name] = Reader(story, own, victim)
+        detours += await keep_to(story, own, scene.others)
     await trio.sleep(5)
     async with trio.open_nursery() as nursery:
         for name in STREAMS:
