@@ -82,9 +82,6 @@ class Program:
         """The result of each call that completed, by the call's number."""
         self.numbers: Final = count()
         self._max_delay = SHORTEST_SECONDS
-        self._profiler: Callable[[FrameType, str, object], None] | None = None
-        """Keeps the profile function alive, because Python 3.11 may still call it just after a finalizer has
-        removed it."""
 
     def is_over(self) -> bool:
         return self.supply.interrupted.total() >= self.interruptions
@@ -99,8 +96,7 @@ class Program:
         if self.dice.random() < 0.5:
             signal.setitimer(signal.ITIMER_REAL, self.random_delay())
         else:
-            self._profiler = _make_signal_profiler(self.dice.randrange(self.STEPS), self.FILES)
-            sys.setprofile(self._profiler)
+            sys.setprofile(_make_signal_profiler(self.dice.randrange(self.STEPS), self.FILES))
 
     def calls(self, client: Any, member: Any) -> dict[str, Callable[[], Any]]:
         """Returns the calls that take something, by kind. They use ``client`` and the group member
