@@ -15,7 +15,14 @@ from typing import Final, NamedTuple
 
 import anyio
 
-from quorate.primitives.errors import Code, Overloaded, ProtocolError, TypeMismatch, Unavailable
+from quorate.primitives.errors import (
+    ClusterMismatch,
+    Code,
+    Overloaded,
+    ProtocolError,
+    TypeMismatch,
+    Unavailable,
+)
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.wire.codec import check_namespace, decode_value
 from quorate.primitives.wire.ids import GroupId
@@ -109,6 +116,8 @@ class Namespaces:
         begins. Returns the start of the page to request next, or None if the group has no more pages."""
         try:
             answer = await self._driver.outcome(call)
+        except ClusterMismatch:
+            raise
         except Unavailable, Overloaded:
             answer = None
         except ProtocolError as error:

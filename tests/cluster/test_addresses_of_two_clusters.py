@@ -10,6 +10,7 @@ import pytest
 import trio
 
 import quorate
+from quorate.router.client.admin import retry_refused
 from quorate.router.session.network import survey
 from tests.helpers.devprocess import free_port
 from tests.helpers.devprocess import quorate as command
@@ -42,7 +43,8 @@ def patient(monkeypatch: pytest.MonkeyPatch) -> None:
 async def test_every_call_of_a_client_fails(ports: tuple[int, int], host: str) -> None:
     with trio.fail_after(GUARD_S):
         async with quorate.connect(f"quorate://{host}:{ports[0]},{host}:{ports[1]}") as client:
-            for call in client.lock("l").try_acquire, client.counter("c").increment, client.status:
+            calls = client.lock("l").try_acquire, client.counter("c").increment, client.status
+            for call in *calls, lambda: retry_refused(client.status, 0):
                 with pytest.raises(quorate.ClusterMismatch, match="belong to different clusters") as raised:
                     await call()
                 assert all(f"{host}:{port}" in str(raised.value) for port in ports)

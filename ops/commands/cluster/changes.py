@@ -13,7 +13,7 @@ from quorate.ops.cli.exits import CONDITION, UNKNOWN, Failure, notice, one_line,
 from quorate.ops.cli.output import Answer, write_result
 from quorate.ops.cli.progress import Progress
 from quorate.ops.commands.cluster.waits import changing, print_cause, waiting
-from quorate.primitives.errors import Overloaded, QuorateError, Unavailable
+from quorate.primitives.errors import ClusterMismatch, Overloaded, QuorateError, Unavailable
 from quorate.router.client.client import Client
 from quorate.router.wire.answers import Cluster
 
@@ -60,6 +60,8 @@ async def wait_until(
         while True:
             try:
                 cluster: Cluster = await client.admin("cluster")
+            except ClusterMismatch:
+                raise
             # Group 0 is electing a leader, or the node has just left.
             except (Unavailable, Overloaded) as error:
                 progress.show_status(str(error))
