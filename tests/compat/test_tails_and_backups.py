@@ -16,9 +16,11 @@ import pytest
 import trio
 
 import quorate
+import quorate.blocking
 from quorate import blocking
 from quorate.primitives.levels import LEVEL_MIN
 from tests.compat import mixed_load
+from tests.compat.former import take_former_release
 from tests.compat.mixed_load import BACKUP_LEVEL, LOGGED, MODULE, STORED
 from tests.compat.old_directories import get_peer_address, read_rows_and_unapplied_entries, recover, serving
 from tests.fixtures.make_tails import CLUSTERS, RECORDINGS, SINGLE_NODES, TAILS
@@ -145,3 +147,17 @@ def test_a_killed_cluster_is_recovered_without_loss_and_empty_nodes_join_it(
         hashed = devprocess.quorate("status", "--hashes", url=url)
         assert hashed.returncode == 0, hashed.stdout + hashed.stderr
         check_more(url, written)
+
+
+@pytest.mark.long("releases")
+def test_tokens_of_permits_keep_rising_in_a_cluster_that_release_1_3_restored(tmp_path: Path) -> None:
+    """That release multiplies the high revisions of a restore, so later tokens must stay as high."""
+    unpack(TAILS / "level_16.tar.xz", tmp_path)
+    code, data = take_former_release(tmp_path / "release", "1.3"), tmp_path / "restored"
+    restore = "snapshot", "restore", str(tmp_path / "backup"), str(data), "--name", "n1", "--lock-wait", "0"
+    assert devprocess.quorate(*restore, code=code).returncode == 0
+    with serving(data, module=MODULE) as url, quorate.blocking.connect(url) as client:
+        with client.semaphore("new") as before:
+            client.admin("upgrade")
+        with client.semaphore("new") as after:
+            assert 2**53 < before.token < after.token
