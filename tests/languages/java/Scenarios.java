@@ -29,7 +29,9 @@ public class Scenarios {
     static Quorate client;
 
     public static void main(String[] arguments) throws Exception {
-        var settings = Quorate.builder().namespace(arguments[0]).sessionTimeout(Duration.ofSeconds(5));
+        // In a failover, the session must outlast the restart of the only node.
+        var timeout = Duration.ofSeconds(arguments[0].equals("failover") ? 60 : 5);
+        var settings = Quorate.builder().namespace(arguments[0]).sessionTimeout(timeout);
         try (var opened = client = settings.connect()) {
             Scenarios.class.getDeclaredMethod(arguments[0]).invoke(null);
         }
@@ -284,7 +286,7 @@ public class Scenarios {
     /** The proxy fails. */
     static void outage() { breaks(false); }
 
-    /** The node fails, and another one takes the session over. */
+    /** The node fails, and its next process takes the session over. */
     static void failover() { breaks(true); }
 
     static void breaks(boolean moves) {
