@@ -8,12 +8,17 @@ serves an unfinished store.
 
 from __future__ import annotations
 
+import math
 import time
 from typing import Final
 
 from quorate.ops.cli.exits import notice
 from quorate.ops.cli.values import show_seconds
+from quorate.primitives.handles.grace import GRACE_S, compute_lease_s
 from quorate.router.session.settings import SessionSettings
+
+DEFAULT_LEASE_S_MAX: Final = math.ceil(compute_lease_s(SessionSettings().timeout_ms / 1000, GRACE_S))
+"""The longest lease that a program has with default settings: that of ``lock run`` and similar commands."""
 
 
 class OldLocks:
@@ -28,9 +33,9 @@ class OldLocks:
 
     def wait_for_expiry(self, lease_ms: int) -> None:
         """Waits until the old cluster's locks have expired. ``lease_ms`` is the longest lease in the restored
-        data. That data may lack entire sessions, so the lease is assumed to be at least the default session
-        timeout."""
-        longest_lease_s = max(lease_ms, SessionSettings().timeout_ms) / 1000
+        data. That data may lack entire sessions, so the lease is assumed to be at least the longest default
+        lease."""
+        longest_lease_s = max(lease_ms / 1000, DEFAULT_LEASE_S_MAX)
         left_s = (
             self._began_s + (longest_lease_s if self._wait_s is None else self._wait_s) - time.monotonic()
         )

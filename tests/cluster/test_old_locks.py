@@ -19,7 +19,7 @@ from tests.helpers.restored_nodes import run, serve
 pytestmark = pytest.mark.cluster
 HOLDS: dict[str, tuple[float, Callable[[quorate.blocking.Client], object], float]] = {
     "a long session": (70, lambda client: client.lock("l").acquire(), 70),
-    "a short session": (1, lambda client: client.counter("c").add(1), 10),
+    "a short session": (1, lambda client: client.counter("c").add(1), 20),
     "leases of etcd": (5, lambda client: [client.etcd().grant(ttl) for ttl in (60, 3600)], 60),
     "a lease of a key space": (5, lambda client: client.kv("k").grant(ttl=45), 45),
 }

@@ -165,7 +165,7 @@ def restore(
         The protocol of the data groups: raft or nopaxos. Default: as in the backup.
     lock_wait
         The command takes at least this long, so that programs give up the old cluster's locks first. Use 0 if
-        no program holds a lock. Default: the longest session timeout or lease in the data, but at least 10s.
+        no program holds a lock. Default: the longest session timeout or lease in the data, but at least 20s.
         That default ignores leases longer than 5m. Leases no longer than 5m, or no longer than this time, are
         revoked with their keys.
     """
