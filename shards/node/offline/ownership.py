@@ -11,6 +11,7 @@ from quorate.primitives.host.moving.export import ACTIVATION, LEVEL_SHIFT, SLOT_
 from quorate.primitives.wire.records import (
     Kind,
     Move,
+    MoveState,
     MoveStep,
     decode_answer,
     decode_entry,
@@ -58,14 +59,11 @@ def _iter_move_records(entries: Iterable[Entry]) -> Iterator[Move]:
                     yield record
 
 
-def keep_only_slots(
-    applier: Applier, kept: Container[int], flush: Callable[[], None], *, spared: Container[int] = ()
-) -> None:
-    """Aborts a group's outgoing moves except the ``spared`` ones, and deletes its slots that are not in
-    ``kept``. ``flush`` writes the applier's changes."""
+def keep_only_slots(applier: Applier, kept: Container[int], flush: Callable[[], None]) -> None:
+    """Aborts a group's outgoing moves, and deletes its slots that are not in ``kept``. ``flush`` writes the
+    applier's changes."""
     for move, frozen in list(applier.slots.frozen.items()):
-        if move not in spared:
-            apply_or_raise(applier, [encode_move(Move(MoveStep.THAW, move, frozen.attempt, 0, b""))])
+        apply_or_raise(applier, [encode_move(Move(MoveStep.THAW, move, frozen.attempt, 0, b""))])
     foreign = {slot: epoch for slot, epoch in applier.slots.list_owned().items() if slot not in kept}
     if foreign:
         apply_or_raise(
@@ -74,6 +72,14 @@ def keep_only_slots(
         flush()
         apply_or_raise(applier, [encode_move(Move(MoveStep.RELEASE, _DROP_MOVE_ID, 1, 0, b""))])
         flush()
+
+
+def discard_staged_rows(applier: Applier, moves: Iterable[int]) -> None:
+    """Deletes the rows that these moves have copied to a group, unless the group has activated them."""
+    for move in moves:
+        progress = applier.moves.progress(move)
+        if progress.state == MoveState.STAGING:
+            apply_or_raise(applier, [encode_move(Move(MoveStep.REFUSE, move, progress.attempt, 0, b""))])
 
 
 def apply_or_raise(applier: Applier, records: list[bytes]) -> None:
