@@ -608,11 +608,12 @@ class _Writer:
             ("ENTRY", "LogEntry", ("index", "revision")),
             ("INFO", "LogInfo", ("first", "next")),
             ("INFO", "LogServiceInfoRequest", ("read",)),
+            ("DISTANCE", "LogServiceDistanceRequest", ("start", "end")),
         ):
             fields = self.messages[name].fields
             numbers |= {f"{prefix}_{one.name}".upper(): one for one in fields if one.name in field_names}
         log = self.services["Log"]
-        info_path = log.path(next(one for one in log.methods if one.name == "info"))
+        paths = {one.name.upper(): log.path(one) for one in log.methods}
         for name, message in self.messages.items():
             if message.role == "session" or name == "HeldTarget":
                 prefix = re.sub(r"\B(?=[A-Z])", "_", name.removeprefix("SessionService"))
@@ -629,7 +630,7 @@ class _Writer:
             "final class Wire",
             "".join(f"static final int {key} = {one.number};\n" for key, one in numbers.items()),
             f"static final int API_VERSION_MIN = {API_VERSION_MIN};",
-            f'static final String LOG_INFO = "{info_path}";',
+            *(f'static final String LOG_{key} = "{paths[key]}";' for key in ("INFO", "POSITION", "DISTANCE")),
             _format_block(
                 "static QuorateException error(String kind, String message, Retry retry)",
                 f"return switch (kind) {{\n{cases}}};",

@@ -3072,6 +3072,12 @@ class Log(Handle, Generic[V]):
         """Returns the number of entries."""
         return self._call(timeout, "size", read=read)
 
+    def distance(self, start: int, end: int, *, timeout: Duration | None = None) -> int:
+        """Returns how many entries, also removed ones, have an index from ``start`` to before ``end``. Use it
+        instead of subtracting indexes, which can have gaps.
+        """
+        return self._call(timeout, "distance", start, end)
+
     def watch(
         self, *, position: Position | None = None, initial: bool = False, progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES, timeout: Duration | None = None

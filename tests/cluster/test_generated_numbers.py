@@ -54,11 +54,17 @@ class Site:
             restoring.restore(self._saved, self.data, "n1", RestoreOptions(), lock_wait_s=0)
 
 
-async def test_numbers_rise_after_a_deletion_and_a_new_name_starts_with_the_first(tmp_path: Path) -> None:
+@pytest.mark.parametrize("deleted", ["primitives", "namespace"])
+async def test_numbers_rise_after_a_deletion_and_a_new_name_starts_with_the_first(
+    deleted: str, tmp_path: Path
+) -> None:
     async with Site(tmp_path).client() as client:
         before = await generate(client, "", times=3)
         for _ in range(2):
-            await delete(client, "")
+            if deleted == "namespace":
+                assert await client.delete_namespace("") == len(NUMBERS)
+            else:
+                await delete(client, "")
             after = await generate(client, "")
             assert_rising(before, after)
             before = after
@@ -122,6 +128,7 @@ async def test_a_log_is_read_counted_trimmed_and_exported_across_a_gap(tmp_path:
         log = client.log("log")
         d, e = await log.append_many(["d", "e"])
         assert await log.size() == 5 and await log.get(3) is None
+        assert [await log.distance(*ends) for ends in ((1, e), (3, d), (e, 1), (0, e + 9))] == [3, 0, 0, 5]
         assert [entry.index async for entry in log.read()] == [0, 1, 2, d, e]
         assert (await anext(log.tail(50))).index == d, "a stored index from the lost writes skips nothing"
         exported = await export(client)

@@ -114,7 +114,8 @@ async def _count_entries(source: QuerySource, start: int, end: int) -> int:
     try:
         answer = await source.query(QueryOp.COUNT, [start, end])
     except UpgradeNeeded:  # Such a cluster has no gaps in its indexes.
-        return end - start
+        info = _decode_info(await source.query(QueryOp.INFO, []))
+        return max(0, min(end, info.next) - start)
     return 0 if answer is None else _decode_index(answer.result)
 
 
@@ -575,6 +576,12 @@ class Log(PinnedHandle[V]):
         info = _decode_info(await source.query(QueryOp.INFO, []))
         span = info.next - info.first
         return await _count_entries(source, info.first, info.next) if span > 1 else span
+
+    async def distance(self, start: int, end: int) -> int:
+        """Returns how many entries, also removed ones, have an index from ``start`` to before ``end``. Use it
+        instead of subtracting indexes, which can have gaps."""
+        source = QuerySource(self._port, self._ref, LINEARIZABLE)
+        return await _count_entries(source, _check_index(start), _check_index(end))
 
     def watch(
         self,

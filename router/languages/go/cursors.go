@@ -80,8 +80,8 @@ func (c *logCursor) resume(ctx context.Context) ([]byte, error) {
 		return c.request.data, nil
 	} else if !c.hasNext {
 		c.next, c.hasNext = info.Next, true
-	} else if info.First > c.next {
-		return nil, c.missedError(info.First)
+	} else if err := c.checkMissed(ctx, info.First); err != nil {
+		return nil, err
 	}
 	w := writer{data: others}
 	putInt(&w, from.number, c.next)
@@ -111,21 +111,33 @@ func (c *logCursor) advance(ctx context.Context, response []byte, err error) (bo
 	}
 	if c.isResumed && index < c.next {
 		return false, nil
-	} else if c.isResumed && index > c.next && !c.isConsumer {
+	} else if c.isResumed && !c.isConsumer {
 		// A new Tail stream would silently skip removed entries.
-		return false, c.missedError(index)
+		if err := c.checkMissed(ctx, index); err != nil {
+			return false, err
+		}
 	}
 	c.next, c.hasNext, c.isResumed = index+1, true, false
 	return true, nil
 }
 
-func (c *logCursor) missedError(first int64) error {
-	text := fmt.Sprintf("%d entries of the log were removed before they were read", first-c.next)
+// checkMissed fails if the log had entries between the last delivered one and first, the next one that is left.
+func (c *logCursor) checkMissed(ctx context.Context, first int64) error {
+	if first <= c.next {
+		return nil
+	}
+	missed, err := c.log.Distance(ctx, c.next, first)
+	if errors.Is(err, ErrInvalidArgument) { // A service of release 1.3 lacks the method, and knows no gaps.
+		missed = first - c.next
+	} else if err != nil || missed == 0 {
+		return err
+	}
+	text := fmt.Sprintf("%d entries of the log were removed before they were read", missed)
 	return &Error{Kind: ErrEntriesMissed, Retry: RetryNever, Message: text, Index: first}
 }
 
-// checkIdentity checks whether the log was deleted or restored since the last check, so that its indexes now
-// mean other entries. An unbroken stream would notice that by itself.
+// checkIdentity checks whether the log was deleted or restored since the last check, which its indexes do not
+// show. An unbroken stream would notice that by itself.
 func (c *logCursor) checkIdentity(ctx context.Context) error {
 	position, _, err := c.log.Position(ctx)
 	if err != nil {
@@ -143,7 +155,7 @@ func (c *logCursor) checkIdentity(ctx context.Context) error {
 		c.hasNext, c.isResumed = false, false // The consumer resumes at the position in the backup.
 	default:
 		return failure(ErrCompacted, RetryNever, "the cluster was restored from a backup, or recovered: entries "+
-			"that were read may be lost, and new ones have their indexes; read the log anew", nil)
+			"that were read may be lost; read the log anew", nil)
 	}
 	c.identity = identity
 	return nil

@@ -6458,6 +6458,22 @@ func (h Log[V]) Size(ctx context.Context, options ...Option) (int64, error) {
 	return h.Step().Size(options...).run(ctx)
 }
 
+var methodLog_Distance = method{path: "/quorate.v1.LogService/Distance"}
+
+// Distance is [Log.Distance] as a step.
+func (h LogSteps[V]) Distance(start int64, end int64) *Step[int64] {
+	s := newStep(&h.handle, &methodLog_Distance, nil, getInt)
+	putInt(&s.writer, 2, start)
+	putInt(&s.writer, 3, end)
+	return s
+}
+
+// Distance returns how many entries, also removed ones, have an index from start to before end. Use it
+// instead of subtracting indexes, which can have gaps.
+func (h Log[V]) Distance(ctx context.Context, start int64, end int64) (int64, error) {
+	return h.Step().Distance(start, end).run(ctx)
+}
+
 var methodLog_Watch = method{path: "/quorate.v1.LogService/Watch", position: 2, options: []parameter{{"After", 2, "position"}, {"WithInitial", 3, "bool"}, {"WithProgress", 4, "bool"}}}
 
 // Watch watches the changes from now on. Each appended entry is a "put" event, whose key is the entry's

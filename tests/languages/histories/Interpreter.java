@@ -14,7 +14,7 @@ import quorate.*;
 public final class Interpreter {
     public record Asked(
         int id, int on, String method, List<Object> args, long limit, boolean first, String after,
-        String form, String kind, boolean session, long delay) {}
+        String form, String kind, boolean session, long delay, Long start) {}
 
     /** A request under way. It has a thread, and perhaps a future of the client's. */
     record Running(Thread thread, CompletableFuture<Future<?>> future) {}
@@ -159,6 +159,7 @@ public final class Interpreter {
     static Option[] options(Asked asked) {
         var options = new ArrayList<Option>();
         if (asked.method.equals("machine")) options.add(Option.kind(asked.kind == null ? "Tally" : asked.kind));
+        if (asked.start != null) options.add(Option.from(asked.start));
         if (asked.session) options.add(Option.session(true));
         if (asked.delay > 0) options.add(Option.delay(Duration.ofSeconds(asked.delay)));
         if (asked.after != null) options.add(Option.position(asked.after));

@@ -29,6 +29,7 @@ type request struct {
 	Kind    string
 	Session bool
 	Delay   int64
+	Start   *int64
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
 }
@@ -210,6 +211,9 @@ func (r request) call(method reflect.Value) (any, error) {
 	}
 	if r.After != "" {
 		in = append(in, reflect.ValueOf(quorate.After(r.After)))
+	}
+	if r.Start != nil {
+		in = append(in, reflect.ValueOf(quorate.WithFrom(*r.Start)))
 	}
 	if r.Session {
 		in = append(in, reflect.ValueOf(quorate.WithSession()))

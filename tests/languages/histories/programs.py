@@ -7,7 +7,7 @@ A program reads lines of JSON with ``id``, ``on`` (an object; 0 is the client), 
 A stream is a listing or a watch. It has the methods ``next`` and ``close``, and its limit counts for each
 wait. With ``first``, a request reads the first item of its stream, and closes it. A watch begins ``after``
 a position. ``form`` chooses between Java's ``blocking`` and ``async`` methods. ``kind``, ``session`` and
-``delay`` (seconds) are the options of these names. There are three more methods:
+``delay`` (seconds) are the options of these names, and ``start`` is ``from``. There are three more methods:
 
 - ``cancel`` gives up the request with that id: by its context, an interrupt, or its future.
 - ``settle`` returns when all other requests wait inside the client.
@@ -42,7 +42,7 @@ class Failed(Exception):
     """An error of the client, or ``Killed``."""
 
     def __init__(self, kind, retry, message="", index=0):
-        self.kind, self.retry, self.index = kind, retry, index
+        self.kind, self.retry, self.message, self.index = kind, retry, message, index
 
 
 class Remote:

@@ -261,7 +261,7 @@ async def logs(log: quorate.Log[User]) -> None:
             await log.save("a", entry.index + 1)
     print([name async for name, _ in log.consumers()], (await log.info()).next, await log.size(), log.watch())
     await log.retain(entries=9)
-    await log.trim(9)
+    await log.trim(await log.distance(0, 9))
     await log.clear()
 
 

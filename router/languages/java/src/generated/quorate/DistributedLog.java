@@ -207,6 +207,16 @@ public final class DistributedLog<V> {
     }
 
     /**
+     * Returns how many entries, also removed ones, have an index from <code>start</code> to before
+     * <code>end</code>. Use it instead of subtracting indexes, which can have gaps.
+     *
+     * @param options <code>timeout</code>
+     */
+    public long distance(long start, long end, Option... options) {
+        return step().distance(start, end, options).call();
+    }
+
+    /**
      * Watches the changes from now on. Each appended entry is a <code>put</code> event, whose key is the
      * entry's index. A <code>trimmed</code> event means that the entries before the event's key are
      * removed. The options are those of <code>watch</code>.
@@ -373,6 +383,16 @@ public final class DistributedLog<V> {
          */
         public CompletableFuture<Long> size(Option... options) {
             return step().size(options).start();
+        }
+
+        /**
+         * Returns how many entries, also removed ones, have an index from <code>start</code> to before
+         * <code>end</code>. Use it instead of subtracting indexes, which can have gaps.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Long> distance(long start, long end, Option... options) {
+            return step().distance(start, end, options).start();
         }
 
         /**
@@ -560,6 +580,19 @@ public final class DistributedLog<V> {
             return new Request(target, "/quorate.v1.LogService/Size", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
                 .turn(Order.Turn.READ)
+                .step(in -> in.one(1, Codec.INT));
+        }
+
+        /**
+         * Returns how many entries, also removed ones, have an index from <code>start</code> to before
+         * <code>end</code>. Use it instead of subtracting indexes, which can have gaps.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Long> distance(long start, long end, Option... options) {
+            return new Request(target, "/quorate.v1.LogService/Distance", Request.Mode.WRITE, options)
+                .put(2, Codec.INT, start, "start")
+                .put(3, Codec.INT, end, "end")
                 .step(in -> in.one(1, Codec.INT));
         }
 

@@ -19,6 +19,8 @@ final class Wire {
     static final int INFO_FIRST = 1;
     static final int INFO_NEXT = 2;
     static final int INFO_READ = 2;
+    static final int DISTANCE_START = 2;
+    static final int DISTANCE_END = 3;
     static final int HELD_TARGET_SESSION = 1;
     static final int HELD_TARGET_HELD = 2;
     static final int ERROR_KIND = 1;
@@ -67,6 +69,10 @@ final class Wire {
     static final int API_VERSION_MIN = 4;
 
     static final String LOG_INFO = "/quorate.v1.LogService/Info";
+
+    static final String LOG_POSITION = "/quorate.v1.LogService/Position";
+
+    static final String LOG_DISTANCE = "/quorate.v1.LogService/Distance";
 
     static QuorateException error(String kind, String message, Retry retry) {
         return switch (kind) {

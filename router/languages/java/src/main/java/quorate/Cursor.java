@@ -93,6 +93,13 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
         if (isClosed) cancel.clean();
     }
 
+    /** Ends the current gRPC call, so that the next one begins. */
+    final void endCall(boolean pauses) {
+        if (!pauses) pauseUntil = Long.MIN_VALUE;
+        cancel.clean();
+        feed = null;
+    }
+
     /** Waits for one response, or for the end of the gRPC call. Returns false if neither comes in time. */
     final boolean receive(long deadline) {
         if (failure != null) throw failure;
@@ -121,9 +128,7 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
                 cancel.clean();
             }
         } else if (!isClosed && continuesAfter(error)) {
-            if (error == null) pauseUntil = Long.MIN_VALUE;
-            cancel.clean();
-            feed = null;
+            endCall(error != null);
         } else if (error == null || isClosed) {
             close();
         } else {
