@@ -144,6 +144,20 @@ async def test_a_log_is_read_counted_trimmed_and_exported_across_a_gap(tmp_path:
         assert (raised.value.missed, raised.value.first) == (3, e)
 
 
+async def test_a_transaction_counts_a_log_across_a_gap_before_it_appends(tmp_path: Path) -> None:
+    site = Site(tmp_path)
+    async with site.client() as client:
+        await client.together("books").log("log").append_many(["a", "b"])
+    await site.save("restore")
+    site.go_back("restore")
+    async with site.client() as client:
+        books = client.together("books")
+        log = books.log("log")
+        index = await log.append("c")
+        results = await books.transact(quorate.step(log.size), quorate.step(log.append, "d"))
+        assert list(results) == [3, index + 1]
+
+
 async def test_an_embedded_node_raises_its_level_and_keeps_its_revisions(tmp_path: Path) -> None:
     unpack(FIXTURES / "store_level_12.tar.xz", tmp_path)
     async with quorate.embedded(tmp_path / "data") as client:

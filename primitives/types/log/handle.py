@@ -575,7 +575,11 @@ class Log(PinnedHandle[V]):
         source = QuerySource(self._port, self._ref, read or self._read)
         info = _decode_info(await source.query(QueryOp.INFO, []))
         span = info.next - info.first
-        return await _count_entries(source, info.first, info.next) if span > 1 else span
+        if span <= 1:
+            return span
+        count, step = partial(_count_entries, source, info.first, info.next), self._port.gathering.step
+        # No write changes the count between these indexes, so it need not be part of a transaction.
+        return await (count() if step is None else step.call_outside(count))
 
     async def distance(self, start: int, end: int) -> int:
         """Returns how many entries, also removed ones, have an index from ``start`` to before ``end``. Use it
