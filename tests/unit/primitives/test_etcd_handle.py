@@ -8,6 +8,7 @@ import trio
 from quorate.primitives.errors import CommandRefused, Compacted, TooLarge
 from quorate.primitives.handles.watch import Event
 from quorate.primitives.handles.watching import Watch
+from quorate.primitives.levels import LEVEL
 from quorate.primitives.types.etcd.handle import (
     Etcd,
     EtcdCheck,
@@ -22,10 +23,15 @@ from quorate.primitives.types.etcd.handle import (
     EtcdRelation,
     EtcdTarget,
 )
-from quorate.primitives.types.etcd.machine_revisions import REVISION_JUMP
+from quorate.primitives.types.etcd.machine_revisions import (
+    REVISION_DIVISOR,
+    REVISION_JUMP,
+    revision_after_loss,
+)
 from quorate.primitives.types.etcd.wire import KEY_BYTES_MAX as LONGEST
 from quorate.primitives.types.etcd.wire import Refusal
 from quorate.primitives.wire.limits import KEY_BYTES_MAX, REQUEST_BYTES_MAX
+from quorate.primitives.wire.succession import revision_at
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
 from tests.helpers.waiting import GUARD_S
@@ -72,6 +78,16 @@ async def test_entries_change_only_at_the_revision_that_was_seen(etcd: Etcd) -> 
     with pytest.raises(CommandRefused, match=Refusal.FUTURE):
         await etcd.compact(9)
     assert await etcd.history() == EtcdHistory(5, 5)
+
+
+async def test_a_deletion_does_not_put_the_revision_ahead_of_a_restore_a_second_later(
+    port: LocalPort, etcd: Etcd
+) -> None:
+    port.group.entry_level = LEVEL
+    known = await etcd.put("a", "")
+    assert await etcd.delete()
+    a_second_later = known * REVISION_DIVISOR + revision_at(1) - revision_at(0)
+    assert known < await etcd.put("b", "") < revision_after_loss(known, a_second_later)
 
 
 async def test_a_key_space_that_is_created_again_goes_on_behind_the_former_revisions(etcd: Etcd) -> None:
