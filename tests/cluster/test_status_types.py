@@ -10,12 +10,21 @@ import pytest
 import trio
 
 import quorate
-from quorate.ops.commands.cluster import status
+from quorate.ops.commands.cluster import condition, status
 from quorate.router.wire import answers
 from quorate.router.wire import status as declared
 from tests.helpers.devprocess import free_port
 
 pytestmark = [pytest.mark.cluster, pytest.mark.interpreted]  # Compiled classes lose their annotations.
+
+
+@pytest.fixture(autouse=True)
+def inherited_names(monkeypatch: pytest.MonkeyPatch) -> None:
+    """msgspec looks up the type of an inherited key in the module of the subclass."""
+    names = vars(declared) | vars(condition)
+    for module in answers, condition, status:
+        for name in names.keys() - vars(module).keys():
+            monkeypatch.setattr(module, name, names[name], raising=False)
 
 
 def check(answer: Any, kind: Any) -> None:
