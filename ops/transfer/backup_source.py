@@ -28,6 +28,7 @@ from quorate.primitives.host.partitions.catalog import (
     decode_listing_page,
     lookup_query,
 )
+from quorate.primitives.host.partitions.numbering import NameMark, decode_marks_page
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.wire.ids import GROUP_SLOT, SYSTEM_GROUP, GroupId
 from quorate.primitives.wire.limits import PAGE_ROWS_MAX
@@ -112,6 +113,19 @@ class BackupSource:
                 if not after:
                     break
         return sorted(names)
+
+    async def marks(self, prefix: str) -> list[NameMark]:
+        marks: list[NameMark] = []
+        query = lookup_query(GROUP_SLOT, 0, "", "")._replace(op=CatalogOp.LIST_MARKS)
+        for group in self._groups:
+            start = b""
+            while True:
+                args = [self._namespace, prefix, start]
+                page, start = decode_marks_page(self._query_group(group, query._replace(args=args)))
+                marks += page
+                if not start:
+                    break
+        return marks
 
     async def find(self, name: str) -> Primitive | None:
         row = self._query_slot_owner(self._lookup_query(name))

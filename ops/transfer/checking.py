@@ -17,6 +17,7 @@ from quorate.ops.cli.exits import Failure
 from quorate.ops.cli.progress import Progress
 from quorate.ops.transfer.lines import FORMAT, VERSION, Fields, Line
 from quorate.ops.transfer.loaders import LOADERS, Entry, Plan, Write, parse_plan
+from quorate.ops.transfer.marks import Mark, parse_mark
 from quorate.primitives.errors import TooLarge
 from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments
 from quorate.primitives.host.requests import command
@@ -55,6 +56,7 @@ class CheckedFile:
 
     def __init__(self, spool: IO[bytes]) -> None:
         self.plans: Final[dict[str, Plan]] = {}
+        self.marks: Final[list[Mark]] = []
         self.digest: Final = hashlib.sha256()
         """A hash that identifies the file's content. It does not depend on the file's encoding or line
         endings."""
@@ -133,7 +135,10 @@ class CheckedFile:
                 if next(lines, None) is not None:
                     raise ValueError("more follows the end of the export: import one export at a time")
                 return
-            if plan is None or fields.has("primitive"):
+            if fields.has("deleted"):
+                plan = None
+                self.marks.append(parse_mark(fields))
+            elif plan is None or fields.has("primitive"):
                 plan = self._add_plan(parse_plan(fields))
             else:
                 self._add_entry(plan, LOADERS[plan.type_name](plan, fields))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import sys
 from collections import Counter
 from collections.abc import Sequence
@@ -13,6 +14,7 @@ from quorate.ops.cli.exits import NOT_FOUND, Failure, notice
 from quorate.ops.cli.progress import Progress
 from quorate.ops.transfer.importing import CHECKPOINT_NAME
 from quorate.ops.transfer.lines import FORMAT, VERSION, Line, encode_line
+from quorate.ops.transfer.marks import mark_lines
 from quorate.ops.transfer.readers import READERS, Partition
 from quorate.ops.transfer.sources import Primitive, Source
 from quorate.primitives import registry
@@ -26,7 +28,7 @@ _NAMESPACES_SHOWN: Final = 20
 
 async def write_export(source: Source, namespace: str, names: Sequence[str], prefix: str) -> None:
     """Exports primitives to standard output. If ``names`` is empty, exports all primitives whose names begin
-    with ``prefix``."""
+    with ``prefix``. The high-water marks of the same names follow the primitives."""
     namespace_text = _describe_namespace(namespace)
     for name in names:
         if await source.find(name) is None:
@@ -39,7 +41,8 @@ async def write_export(source: Source, namespace: str, names: Sequence[str], pre
         output.write(f"{encode_line(line)}\n")
 
     left_out: Counter[str] = Counter()
-    primitives = entries = 0
+    exported: dict[tuple[str, int], float] = {}
+    primitives = entries = deleted = 0
     write({"format": FORMAT, "version": VERSION, "namespace": namespace})
     progress = Progress("primitives exported", len(names), guesses=False)
     with nullcontext() if output.isatty() else progress:  # At a terminal, a bar would overwrite the lines.
@@ -50,13 +53,17 @@ async def write_export(source: Source, namespace: str, names: Sequence[str], pre
                 description = await _describe(source, primitive)
                 lines = READERS[description["type"]](Partition(source, primitive.ref, left_out))
                 try:
-                    write(description | await anext(lines))
+                    description |= await anext(lines)
                 except PermissionDenied:
                     if are_named or description["type"] != "machine":
                         raise
                     left_out["state machines, which need the right admin"] += 1
                     progress.advance()
                     continue
+                write(description)
+                # A pinned primitive has started from its name's mark. An unused partition has not.
+                covered = description.get("last", 0) if primitive.found.partitions else math.inf
+                exported[name, primitive.found.type] = covered
                 primitives += 1
                 async for line in lines:
                     write(line)
@@ -64,12 +71,22 @@ async def write_export(source: Source, namespace: str, names: Sequence[str], pre
                     if entries % 1000 == 0:
                         progress.show_status(f"{entries} entries")
             progress.advance(f"{entries} entries")
+    marks = await source.marks(prefix)
+    selected = set(names)
+    for line in mark_lines(
+        [mark for mark in marks or () if not are_named or mark.name in selected], exported
+    ):
+        write(line)
+        deleted += 1
     write({"end": True, "primitives": primitives, "entries": entries})
     output.flush()
-    notice(f"exported {namespace_text} (primitives: {primitives}, entries: {entries})")
+    deleted_text = f", deleted names: {deleted}" if deleted else ""
+    notice(f"exported {namespace_text} (primitives: {primitives}, entries: {entries}{deleted_text})")
     counts = "".join(f"; {kind}: {count}" for kind, count in left_out.items())
+    if marks is None:
+        counts += "; the numbers of deleted primitives, which need `quorate cluster upgrade` or --snapshot"
     notice(f"left out: revisions, history, and what sessions hold, such as locks and memberships{counts}")
-    if not names:
+    if not names and not deleted:
         await _explain_emptiness(source, namespace)
 
 

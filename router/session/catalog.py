@@ -91,6 +91,19 @@ class CatalogRequests:
         call.slot, call.group = GROUP_SLOT, group
         return self._dispatcher.start(now_ms, call)
 
+    def list_marks(self, now_ms: int, group: GroupId, namespace: str, prefix: str, start: bytes) -> Call:
+        """Starts fetching one page of the high-water marks in ``group``; see ``CatalogOp.LIST_MARKS``. The
+        shard map must be known."""
+        call = self._new_call(CallKind.QUERY, CatalogOp.LIST_MARKS, [namespace, prefix, start], None)
+        call.slot, call.group = GROUP_SLOT, group
+        return self._dispatcher.start(now_ms, call)
+
+    def raise_mark(self, now_ms: int, namespace: str, name: str, type: int, mark: int) -> Call:
+        """Starts raising the high-water mark of a name; see ``CatalogOp.RAISE_MARK``."""
+        call = self._new_call(CallKind.COMMAND, CatalogOp.RAISE_MARK, [namespace, name, type, mark], None)
+        call.name = (namespace, name)
+        return self._dispatcher.start(now_ms, call)
+
     def probe(self, now_ms: int, slot: int) -> Call:
         """Starts a query that tests whether the slot's group is available. Only a leader with a quorum
         answers it. The query looks up an id that no primitive has, so it needs no permission."""

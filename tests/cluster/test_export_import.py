@@ -376,6 +376,42 @@ def test_earlier_exports_import_exactly(run, url, fixture) -> None:
     assert by_type(output(run, "export")) == by_type((FIXTURES / "export_quoted_integers.jsonl").read_text())
 
 
+def test_deleted_names_are_selected_like_primitives_and_return_from_a_backup(run, url, tmp_path) -> None:
+    def lines(*tokens: str) -> list[str]:
+        return output(run, "export", *tokens).splitlines()[1:]
+
+    fixture = FIXTURES / "export_deleted_names.jsonl"
+    whole = fixture.read_text().splitlines()[1:]
+    assert "numbers of the deleted 'jobs' (work_queue)" in output(run, "import", str(fixture), "--dry-run")
+    assert run("import", str(fixture), "jobs")[0] == 3
+    assert len(lines()) == 1
+    output(run, "import", str(fixture), "visits")
+    assert [json.loads(line).get("deleted") for line in lines()] == [None, "visits", None]
+    output(run, "import", str(fixture), "--together", "key")
+    assert [json.loads(line).get("deleted") for line in lines()] == [None, "events", "visits", None]
+    output(run, "import", str(fixture), "--replace")
+    assert lines() == whole
+    assert [json.loads(line).get("deleted") for line in lines("visits")] == [None, "visits", None]
+    assert [json.loads(line).get("deleted") for line in lines("--together", "key")] == ["events", None]
+    output(run, "snapshot", "save", str(tmp_path / "backup"))
+    assert lines("--snapshot", str(tmp_path / "backup")) == whole
+    assert output(run, "work-queue", "submit", "jobs", "x").strip() == "42"
+
+
+@pytest.mark.parametrize(
+    ("line", "message"),
+    [
+        ({"deleted": "a", "type": "map", "mark": 1}, "the type 'map' has no mark; expected one of etcd"),
+        ({"deleted": "a", "type": "log", "mark": 0}, "mark is 0"),
+        ({"deleted": "a", "type": "log"}, '"mark" is missing'),
+    ],
+)
+def test_an_invalid_mark_is_refused(run, url, tmp_path, line, message) -> None:
+    code, _, err = run("import", saved(tmp_path, "\n".join(map(json.dumps, [HEADER, line, {"end": True}]))))
+    assert code == 1
+    assert message in err
+
+
 @pytest.mark.long("releases")
 def test_the_last_release_imports_an_export_exactly(run, url, tmp_path) -> None:
     code, text = take_former_release(tmp_path / "release", RELEASES[-1]), sample(*SAMPLES)
@@ -426,6 +462,37 @@ def test_an_empty_export_names_no_namespace_to_a_user_who_may_not_list_them(run,
     assert code == 0
     assert "warning: the export is empty" in err
     assert "secret" not in err
+
+
+def test_deleted_names_span_pages_and_need_the_rights_of_their_names(run, tmp_path) -> None:
+    """The co-located names fill more than a page in one slot. The others are in many slots."""
+    ann, root = str(tmp_path / "ann"), str(tmp_path / "root")
+    marks = [{"deleted": f"n{at:04}", "type": "log", "mark": 5, "together": "key"} for at in range(1100)]
+    marks += [{"deleted": f"n{at:04}", "type": "log", "mark": 5} for at in range(400)]
+    readable = [{"deleted": name, "type": "tree", "mark": 5, "together": "key"} for name in "ab"]
+    readable += [{"deleted": "z", "type": "tree", "mark": 5}]
+    first = {"deleted": "first", "type": "queue", "mark": 5, "together": "key"}
+    everything = [first, *marks, *readable]
+    file = saved(tmp_path, "\n".join(map(json.dumps, [HEADER, *everything, {"end": True}])))
+    with steady_cluster(1) as own:
+        for command in (
+            ("import", file),
+            ("role", "set", "trees", "read", "--type", "tree"),
+            ("role", "set", "queues", "read", "--type", "queue"),
+            ("user", "set", "ann", "trees", "queues"),
+            ("user", "set", "root", "admin"),
+            ("token", "create", "ann", "--file", ann),
+            ("token", "create", "root", "--file", root),
+            ("access", "on", "--token-file", root),
+        ):
+            output(run, *command, "--url", own.url)
+        for token, expected in ((root, everything), (ann, [first, *readable])):
+            exported = output(run, "export", "--url", own.url, "--token-file", token)
+            assert sorted(exported.splitlines()[1:-1]) == sorted(map(json.dumps, expected))
+        assert len(output(run, "export", "--url", f"{own.url}/other", "--token-file", root).splitlines()) == 2
+        code, _, err = run("import", file, "--url", own.url, "--token-file", ann)
+    assert code
+    assert "needs the right write" in err
 
 
 def test_a_dry_run_says_what_would_happen_and_writes_nothing(run, url, tmp_path) -> None:

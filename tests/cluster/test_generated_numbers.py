@@ -105,6 +105,39 @@ async def test_numbers_rise_after_an_import(tmp_path: Path) -> None:
             before = after
 
 
+@pytest.mark.parametrize("is_restored", [False, True])
+async def test_numbers_of_deleted_names_rise_after_an_import(is_restored: bool, tmp_path: Path) -> None:
+    old = Site(tmp_path / "old")
+    async with old.client() as client:
+        before = await generate(client, "", "live ", times=2)
+        await delete(client, "")
+        await delete(client, "live ")
+    if is_restored:
+        await old.save("restore")
+        async with old.client() as client:
+            before = await generate(client, "", "live ")
+        old.go_back("restore")
+    async with old.client() as client:
+        exported = await export(client)
+    async with Site(tmp_path / "between").client() as client:
+        for _ in range(2):
+            await load(client, exported)
+            assert await export(client) == exported
+        assert [listing async for listing in client.primitives()] == []
+    async with Site(tmp_path / "new").client() as client:
+        await generate(client, "live ")
+        await load(client, exported)
+        after = await generate(client, "", "live ")
+        assert_rising(before, after)
+        assert await client.log("live log index").size() == 2
+        assert (await client.work_queue("live task id").stats()).submitted == 2
+        await load(client, exported)
+        assert_rising(after, await generate(client, "", "live "))
+        new = await generate(client, "new ")
+        firsts = {f"new {kind}": number.first for kind, number in NUMBERS.items() if number.first is not None}
+        assert {name: new[name] for name in firsts} == firsts
+
+
 async def test_a_name_keeps_its_numbers_if_its_partitions_change(tmp_path: Path) -> None:
     async with Site(tmp_path).client() as client:
         numbers = []

@@ -201,6 +201,9 @@ async def test_a_cluster_of_level_16_keeps_its_numbers_and_refuses_an_import_bef
             exported = await generated_numbers.export(client, "numbers")
             with pytest.raises(Failure, match="level 17, and the cluster has 16"):
                 await generated_numbers.load(client, exported, "numbers")
+            deleted_names = (FIXTURES / "export_deleted_names.jsonl").read_text()
+            with pytest.raises(Failure, match="deleted 'jobs': it needs the feature level 17"):
+                await generated_numbers.load(client, deleted_names, "numbers")
             assert await client.log("log index").append("second") == 1
             assert await client.log("log index").size() == 2
             await client.admin("upgrade")

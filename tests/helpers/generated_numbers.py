@@ -138,5 +138,5 @@ async def load(client: quorate.Client, text: str, namespace: str = "") -> None:
         file = CheckedFile(spool)
         file.read(io.BytesIO(text.encode()), "the export")
         await Import(
-            LiveSource(client, namespace, GUARD_S), file, list(file.plans.values()), replace=True
+            LiveSource(client, namespace, GUARD_S), file, list(file.plans.values()), file.marks, replace=True
         ).run()

@@ -12,6 +12,7 @@ continue. The marks are in the catalog's table ``INHERITED_STATE``:
   begin with the first one.
 - A restore or a recovery raises all marks, and the counters of all primitives. It cannot know which names the
   lost writes have used. So it also stores its revision under ``LOSS``, which applies to every name.
+- An export lists the marks of names, and an import raises them; see ``ops/transfer/marks.py``.
 
 A partitioned primitive has a counter in each partition. A partition gets the mark when it is opened, as the
 configuration in the catalog's answer. Its deletion raises the group's revision to its counter. So the
@@ -20,9 +21,13 @@ revision that frees the name is above all counters, and becomes the name's mark.
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, NamedTuple
 
-from quorate.primitives.replicated.machine import Context, Machine, View
+from quorate.primitives.levels import LEVEL_OF_LASTING_NUMBERS
+from quorate.primitives.replicated.machine import CatalogContext, Context, Machine, TableView, View
+from quorate.primitives.wire.ids import SLOTS
+from quorate.primitives.wire.limits import PAGE_BYTES_MAX, PAGE_ROWS_MAX
+from quorate.primitives.wire.pages import decode_page, encode_page
 from quorate.primitives.wire.records import U64
 
 INHERITED_STATE: Final = 4
@@ -30,12 +35,36 @@ INHERITED_STATE: Final = 4
 ``catalog.NAMES``. Release 1.3's restore wrote rows whose key is only a type, which apply to every name."""
 LOSS: Final = b"\0"
 """The key of the row with the revision at which the last restore or recovery continued."""
+FIRST_MARK: Final = b"\1"
+"""The lowest key after ``LOSS``."""
 LOSS_AT_LEVEL_16: Final = bytes((34,))
 """The key of the mark for all id generators, which only the restores and recoveries of releases up to 1.3
 wrote."""
 REVISION_RAISE_MAX: Final = 1 << 52
 """The highest revision to which a partition's counter raises its group. An import can set any counter, and
 revisions must stay below 2**53."""
+SEEKS_PER_PAGE: Final = 128
+"""The maximum number of seeks with which one page of marks searches for slots that have marks."""
+SLOT_BYTES: Final = 2
+
+
+class NameMark(NamedTuple):
+    """One row of a listing of high-water marks."""
+
+    slot: int
+    type: int
+    namespace: str
+    name: str
+    mark: int
+
+
+def position_of(mark: NameMark) -> bytes:
+    """Returns a mark's position in a listing: its slot, and its key in ``INHERITED_STATE``."""
+    return (
+        mark.slot.to_bytes(SLOT_BYTES, "big")
+        + bytes((mark.type,))
+        + f"{mark.namespace}\0{mark.name}".encode()
+    )
 
 
 def has_numbers(view: View, machine: Machine) -> bool:
@@ -48,16 +77,63 @@ def find_mark(catalog: View, machine: Machine, name: bytes) -> bytes:
     number. ``name`` is a key of ``catalog.NAMES``."""
     if not has_numbers(catalog, machine):
         return b""
-    marks, kind = catalog.view(INHERITED_STATE), bytes((machine.TYPE,))
-    loss = marks.get(LOSS)
+    return _read_mark(catalog.view(INHERITED_STATE), machine, name)
+
+
+def _read_mark(marks: TableView, machine: Machine, name: bytes) -> bytes:
+    kind, loss = bytes((machine.TYPE,)), marks.get(LOSS)
     after_loss = b"" if loss is None else raise_mark(machine, b"", U64.unpack(loss)[0])
     return max(marks.get(kind) or b"", marks.get(kind + name) or b"", after_loss)
 
 
 def store_mark(catalog: Context, machine: Machine, name: bytes, mark: bytes) -> None:
-    """Stores the high-water mark of a primitive that is deleted. An empty mark is not stored."""
+    """Stores the high-water mark of a primitive that is deleted. An empty mark is not stored. A higher mark
+    stays, since an import may have stored it while the primitive existed."""
     if mark and has_numbers(catalog, machine) and not catalog.old.forgets_deleted:
-        catalog.table(INHERITED_STATE).put(bytes((machine.TYPE,)) + name, mark)
+        marks, key = catalog.table(INHERITED_STATE), bytes((machine.TYPE,)) + name
+        if catalog.level < LEVEL_OF_LASTING_NUMBERS or mark > (marks.get(key) or b""):
+            marks.put(key, mark)
+
+
+def list_marks(catalog: CatalogContext, prefix: bytes, start: bytes) -> bytes:
+    """Returns a page of the group's marks, from the position ``start`` on. ``prefix`` selects keys of
+    ``catalog.NAMES``, and includes the namespace and its zero byte."""
+    first = int.from_bytes(start[:SLOT_BYTES], "big")
+    tables, end = catalog.group_marks(first)
+    rows: list[tuple[bytes, bytes]] = []
+    scanned = size = 0
+    for slot, marks in tables:
+        for key, _ in marks.scan(max(FIRST_MARK, start[SLOT_BYTES:] if slot == first else b"")):
+            position = slot.to_bytes(SLOT_BYTES, "big") + key
+            if scanned == PAGE_ROWS_MAX or size > PAGE_BYTES_MAX:
+                return _encode_rows(rows, position)
+            scanned, size = scanned + 1, size + len(key)
+            machine = catalog.machine(key[0])
+            if machine is not None and key.startswith(prefix, 1):
+                rows.append((position, _read_mark(marks, machine, key[1:])))
+    return _encode_rows(rows, end.to_bytes(SLOT_BYTES, "big") if end < SLOTS else b"")
+
+
+def _encode_rows(rows: list[tuple[bytes, bytes]], next_start: bytes) -> bytes:
+    """Encodes a page whose first row's key is the position at which the next page starts."""
+    return encode_page([(next_start, b""), *rows], len(rows) + 1, 1 << 32)
+
+
+def encode_marks_page(marks: list[NameMark], next_start: bytes) -> bytes:
+    """Encodes an answer of ``CatalogOp.LIST_MARKS``; the inverse of :func:`decode_marks_page`."""
+    return _encode_rows([(position_of(mark), U64.pack(mark.mark)) for mark in marks], next_start)
+
+
+def decode_marks_page(data: bytes) -> tuple[list[NameMark], bytes]:
+    """Decodes an answer of ``CatalogOp.LIST_MARKS``. Returns the marks, and the position at which the next
+    page starts, which is empty on the last page."""
+    rows, _ = decode_page(data)
+    marks = []
+    for position, mark in rows[1:]:
+        namespace, _zero, name = position[SLOT_BYTES + 1 :].decode().partition("\0")
+        slot = int.from_bytes(position[:SLOT_BYTES], "big")
+        marks.append(NameMark(slot, position[SLOT_BYTES], namespace, name, int.from_bytes(mark, "big")))
+    return marks, rows[0][0]
 
 
 def raise_mark(machine: Machine, mark: bytes, revision: int) -> bytes:

@@ -20,6 +20,12 @@ from quorate.primitives.host.partitions.catalog import (
     encode_listing_page,
     lookup_query,
 )
+from quorate.primitives.host.partitions.numbering import (
+    SLOT_BYTES,
+    decode_marks_page,
+    encode_marks_page,
+    position_of,
+)
 from quorate.primitives.host.requests import NAMES, command, query
 from quorate.primitives.host.transactions import decode_steps, has_steps
 from quorate.primitives.replicated.arguments import add_article
@@ -255,7 +261,7 @@ class Rules:
     # --- Requests that give a name ------------------------------------------------------------------
 
     def _check_name_command(self, request: Command) -> Decision:
-        """Checks a command that creates or deletes a primitive by its name."""
+        """Checks a command that creates or deletes a primitive by its name, or raises the name's mark."""
         guard, args, answer = self._guard, request.args, self._catalog_answer
         if [type(item) for item in args[:3]] != [str, str, int]:
             return _MALFORMED
@@ -294,7 +300,7 @@ class Rules:
             return _MALFORMED
         namespace, name = request.args[:2]
         operation = _operation_name(Type.CATALOG, request.op, True)
-        if request.op == CatalogOp.LIST:
+        if request.op in (CatalogOp.LIST, CatalogOp.LIST_MARKS):
             may_ask = any(grant.may_cover_prefix(namespace, name) for grant in guard.grants)
         else:
             may_ask = any(grant.covers(namespace, grant.type, name) for grant in guard.grants)
@@ -312,6 +318,8 @@ class Rules:
             return Reply(answer)
         if request.op == CatalogOp.LIST:
             return self._filter_page(request, revision, result)
+        if request.op == CatalogOp.LIST_MARKS:
+            return self._filter_marks(request, revision, result)
         subject = Subject(namespace, decode_catalog_entry(result).type, name)
         if guard.right_for(subject):
             return Reply(answer)
@@ -332,6 +340,16 @@ class Rules:
         # The client's cursor must be a name that the user may know.
         result = encode_listing_page(visible, visible[-1].name if cursor else "")
         return Reply(encode_answer(Code.OK, revision, result))
+
+    def _filter_marks(self, request: Query, revision: int, page: bytes) -> Decision:
+        """Filters a page of high-water marks, as :meth:`_filter_page` filters names."""
+        rows, start = decode_marks_page(page)
+        visible = [row for row in rows if self._guard.right_for(Subject(row.namespace, row.type, row.name))]
+        if len(start) > SLOT_BYTES:  # The position has a name, which may be hidden.
+            if not visible:
+                return LookUpNames(encode_query(request._replace(args=[*request.args[:2], start])))
+            start = position_of(visible[-1]) + b"\0"
+        return Reply(encode_answer(Code.OK, revision, encode_marks_page(visible, start)))
 
 
 def build_refusal(guard: Guard, subject: Subject, needed_right: int, operation: str) -> Refusal:

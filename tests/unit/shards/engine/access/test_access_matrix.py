@@ -128,6 +128,8 @@ OF_NAMES: Final = {
     "NAME": READ,
     "LIST": READ,
     "IS_ABSENT": READ,
+    "LIST_MARKS": READ,
+    "RAISE_MARK": WRITE,
 }
 WITH_CALLS: Final = {
     "TRANSACT": (CatalogOp.TRANSACT, []),
@@ -367,6 +369,8 @@ def test_operations_on_names_need_the_right_for_the_name(users: Users, user: str
         "NAME": [primitive.revision],
         "LIST": ["", "", "", 100, 0],
         "IS_ABSENT": ["", name, type_],
+        "LIST_MARKS": ["", "", b""],
+        "RAISE_MARK": ["", name, type_, 1],
     }
     described = OPERATIONS[Type.CATALOG]
     for is_query, known in ((False, described.commands), (True, described.queries)):
