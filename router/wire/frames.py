@@ -100,8 +100,10 @@ ENVELOPES: Final[dict[int, str]] = {
     FrameKind.HELLO: "[2, name]",
     FrameKind.WELCOME: "[version, cluster id, node id, boot id, map version]",
     FrameKind.REFUSED: "[code, text]",
-    FrameKind.MAP_REQUEST: "[] or [map version]; with the feature 'joins' [map version, true]",
-    FrameKind.MAP: "[], or [level] or [level, election timeout] if the request had two items",
+    FrameKind.MAP_REQUEST: "[] or [map version]; with the feature 'joins' [map version, true], "
+    "or [map version, true, true]",
+    FrameKind.MAP: "[], or [level] or [level, election timeout] if the request had two items; "
+    "[level, election timeout, [absent node, ...]] if it had three",
     FrameKind.KEEPALIVE: (
         "[n, session id, [[group, session number], …]]; with the feature 'moves' [[group, session number,"
         " 65535, map version], …]"

@@ -5,15 +5,19 @@ from __future__ import annotations
 import socket
 from collections.abc import Iterator
 from contextlib import ExitStack
+from pathlib import Path
 
 import pytest
 import trio
 
 import quorate
+from quorate.bench.harness.nodes.cluster import Cluster
+from quorate.bench.harness.ports import PEER_PORTS
 from quorate.router.client.admin import retry_refused
 from quorate.router.session.network import survey
 from tests.helpers.devprocess import free_port
 from tests.helpers.devprocess import quorate as command
+from tests.helpers.restored_nodes import run, serve
 from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
@@ -35,6 +39,7 @@ def ports(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[int, int]]
 def patient(monkeypatch: pytest.MonkeyPatch) -> None:
     """Clients in this process wait for a node however busy the host is."""
     monkeypatch.setattr(survey, "SURVEY_MS", int(GUARD_S * 2000))
+    monkeypatch.setattr(survey, "OPENING_MS", int(GUARD_S * 2000))
 
 
 @pytest.mark.interpreted
@@ -72,3 +77,31 @@ def test_a_silent_address_does_not_keep_a_command_from_its_cluster(ports: tuple[
     with socket.create_server(("127.0.0.1", 0)) as silent:
         url = f"quorate://127.0.0.1:{ports[0]},127.0.0.1:{silent.getsockname()[1]}"
         assert command("counter", "add", "silent", url=url).stdout == "1\n"
+
+
+@pytest.mark.interpreted
+@pytest.mark.usefixtures("patient")
+def test_a_new_client_does_not_choose_old_nodes_that_run_beside_a_restored_one(tmp_path: Path) -> None:
+    port, backup, restored = free_port(3), str(tmp_path / "backup"), tmp_path / "restored"
+    old = Cluster(tmp_path, port, groups=1)
+
+    def read(url: str) -> object:
+        with quorate.blocking.connect(url, call_timeout=GUARD_S) as client:
+            try:
+                return client.map("m").get("k")
+            except quorate.ClusterMismatch:
+                return "mismatch"
+
+    with ExitStack() as stack:
+        stack.callback(old.stop)
+        old.start(*old.names)
+        old.wait_until_ready(*old.names)
+        run("snapshot", "save", backup, url=old.url())
+        with quorate.blocking.connect(old.url(), call_timeout=GUARD_S) as client:
+            client.map("m").put("k", "old")
+        old.nodes.pop("n1").end()
+        assert read(old.url()) == "old", "a node that is merely down is no obstacle"
+        run("snapshot", "restore", "--lock-wait=0", backup, str(restored), "--name", "n1")
+        stack.callback(serve(restored, port, "--peer", f"127.0.0.1:{port + PEER_PORTS}").end)
+        for url in old.url(), old.url().replace("127.0.0.1", "localhost"):
+            assert {read(url) for _ in range(8)} <= {"mismatch", None}

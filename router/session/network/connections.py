@@ -268,7 +268,10 @@ class Connections:
         link.maps_due += 1
         link.last_request_before_map = self.next_request - 1
         version = shard_map.version if if_newer and shard_map is not None else 0
-        self.send(link, encode_control(FrameKind.MAP_REQUEST, [version, True]))
+        items = [version, True]
+        if shard_map is None and len(self.routes.seeds) > 1:
+            items.append(True)  # Asks for the absent nodes, which the survey needs.
+        self.send(link, encode_control(FrameKind.MAP_REQUEST, items))
 
     def on_map_received(self, now_ms: int) -> None:
         """Records that a node has answered a request for the shard map, with or without a newer map."""
@@ -293,7 +296,7 @@ class Connections:
         the highest revisions that the client has seen. A node that stores its data in a database uses them to
         detect lost writes. Raises ``PermissionDenied`` if the client's token must not be sent to that
         address."""
-        link.heard_ms = now_ms
+        link.opening_ms, link.heard_ms = now_ms - link.heard_ms, now_ms
         token = "" if self._token is None else self._token(link.address)
         self.send(link, encode_hello(self._name, token=token, seen=seen))
 

@@ -83,6 +83,7 @@ class NodeLink:
         "leaving",
         "maps_due",
         "node_id",
+        "opening_ms",
         "probed_ms",
         "prompt_count",
         "protocol",
@@ -98,6 +99,8 @@ class NodeLink:
         self.address: Final = address
         self.protocol: Final = Connection(Role.CLIENT)
         self.node_id: NodeId | None = None
+        self.opening_ms: int | None = None
+        """How long it took to open the connection; None until it is open."""
         self.is_up = False
         """Whether the node has accepted the session."""
         self.leaving = False
