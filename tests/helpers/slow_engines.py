@@ -31,6 +31,9 @@ class Clock:
     def monotonic_us(self) -> int:
         return int(self.now_ms * 1000)
 
+    def unix_ms(self) -> int:
+        return int(self.now_ms)
+
 
 class Event(NamedTuple):
     """Something that arrives at a node."""
