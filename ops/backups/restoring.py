@@ -31,6 +31,7 @@ from quorate.shards.node.offline.restoring import Restored, RestoreOptions, Stor
 from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
 from quorate.shards.storage.store.directory import DirectoryRefused, StoreDirectory, check_no_extra_stores
 from quorate.shards.storage.store.directory_lock import AlreadyLocked, DirectoryLock
+from quorate.shards.storage.store.paths import exists_or_raise
 from quorate.shards.storage.store.rocks import OFFLINE, RocksStore
 
 _PAUSE_S: Final = 0.01
@@ -153,7 +154,7 @@ class BackupScan:
 def find_newest(path: Path) -> Path:
     """Returns the newest backup if ``path`` is a directory, and otherwise ``path`` itself. Raises Failure."""
     try:
-        if not path.is_dir():
+        if not exists_or_raise(path) or not path.is_dir():
             return path
         backups = backups_in(path)
     except OSError as error:

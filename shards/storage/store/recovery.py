@@ -17,6 +17,7 @@ from typing import Final
 
 from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
 from quorate.shards.storage.store.directory import StoreDirectory
+from quorate.shards.storage.store.paths import exists_or_raise
 from quorate.shards.storage.store.small_file import sync_directory
 from quorate.shards.storage.store.wal import check_wal, wal_files
 
@@ -37,14 +38,14 @@ def prepare_for_open(directory: StoreDirectory) -> bool:
         shutil.rmtree(_view_path(directory), ignore_errors=True)
         if not directory.has_database:
             is_member = directory.founding is not None or directory.admission is not None
-            if is_member and (directory.database / "CURRENT").exists():
+            if is_member and exists_or_raise(directory.database / "CURRENT"):
                 raise StoreDamaged(directory.mark_damaged("its file `store` is older than its database"))
             # A crash may have interrupted the database's creation, before the store was used. Create it
             # again.
             shutil.rmtree(directory.database, ignore_errors=True)
             directory.database.mkdir(mode=0o700)
             return False
-        if not (directory.database / "CURRENT").exists():
+        if not exists_or_raise(directory.database / "CURRENT"):
             raise StoreDamaged(directory.mark_damaged("its database is gone"))
         # rocksdict keeps its own config file in the database directory. It does not sync that file, and fails
         # if a crash has truncated it.

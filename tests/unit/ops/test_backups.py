@@ -32,6 +32,7 @@ from quorate.shards.engine.snapshots.backups import StateHead, encode_state_end,
 from quorate.shards.engine.snapshots.wire import SNAPSHOT_VERSION, encode_row
 from quorate.shards.node.offline.restoring import RestoreOptions
 from quorate.shards.storage.store.directory import DirectoryRefused, StoreDirectory
+from quorate.shards.storage.store.paths import exists_or_raise
 from quorate.testing import Node
 from tests.helpers.replicas import NAMES, configs, members
 from tests.helpers.waiting import GUARD_S, guard_each_wait
@@ -512,3 +513,10 @@ def test_a_restore_refuses_a_directory_with_data_of_a_further_process(
     with pytest.raises(Failure, match="may have the last copy"):
         restoring.restore(backup, data, "n1", RestoreOptions(), lock_wait_s=0)
     assert (data / "store").exists()
+
+
+def test_a_file_that_cannot_be_looked_at_is_not_called_missing(tmp_path: Path) -> None:
+    (tmp_path / "loop").symlink_to("loop")
+    with pytest.raises(OSError, match="symbolic links"):
+        exists_or_raise(tmp_path / "loop")
+    assert not exists_or_raise(tmp_path / "missing" / "file")
