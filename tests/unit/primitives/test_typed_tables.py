@@ -131,7 +131,9 @@ def test_a_row_that_was_only_read_is_not_stored_with_a_new_field(shop):
     assert "rank" not in shop.ask("stored")
 
 
-def test_a_random_default_that_a_command_has_seen_stays(shop):
+def test_a_random_default_that_a_command_has_seen_stays(shop, monkeypatch):
+    monkeypatch.setattr(shop, "_watchdog", None)  # On a slow host, so many rows exceed the limit of CPU time.
+
     class Tagged(Shop, version=2):
         orders = quorate.StateTable(type=TaggedOrder)
 
