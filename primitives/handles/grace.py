@@ -1,5 +1,5 @@
 """The rule by which Quorate stops a command before its lock passes on: the lease covers a grace period, and
-the command is told to stop once the lease leaves just that period."""
+Quorate signals the command once the lease leaves just that period."""
 
 from __future__ import annotations
 

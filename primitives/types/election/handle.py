@@ -418,8 +418,8 @@ class Election(WatchedHandle, Generic[V]):
         """Makes a candidate the next to lead, and deposes the current leader. Returns False if the candidate
         has left the election or is deposed, as :meth:`promote`, :meth:`demote` and :meth:`evict` do.
 
-        The call does not wait for the change. The deposed leader is told, and stays the leader until it has
-        released its term, or for at most its session timeout."""
+        The call does not wait for the change. The cluster notifies the deposed leader, which leads until it
+        has released its term, or for at most its session timeout."""
         return await self._send_for_candidate(Op.ANOINT, candidate)
 
     async def promote(self, candidate: Candidate | int) -> bool:

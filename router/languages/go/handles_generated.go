@@ -2015,7 +2015,7 @@ func (h ElectionSteps[V]) Anoint(candidate int64) *Step[bool] {
 // Anoint makes a candidate the next to lead, and deposes the current leader. Returns false if the candidate
 // has left the election or is deposed, as Promote, Demote and Evict do.
 //
-// The call does not wait for the change. The deposed leader is told, and stays the leader until it has
+// The call does not wait for the change. The cluster notifies the deposed leader, which leads until it has
 // released its term, or for at most its session timeout.
 func (h Election[V]) Anoint(ctx context.Context, candidate int64) (bool, error) {
 	return h.Step().Anoint(candidate).run(ctx)

@@ -409,7 +409,7 @@ class Session:
         with trio.move_on_at(deadline_s):
             async with self.moving.turns:
                 driver.core.complete_takeover(driver.begin())
-                while driver.core.is_taking_over:  # noqa: ASYNC110
+                while driver.core.is_taking_over:  # noqa: ASYNC110  # The core has no event for it.
                     await trio.sleep(_PAUSE_S)
 
     def _promise_grants(self, numbers: Sequence[int]) -> None:

@@ -86,8 +86,8 @@ public final class DistributedElection<V> {
      * has left the election or is deposed, as <code>promote</code>, <code>demote</code> and
      * <code>evict</code> do.
      *
-     * <p>The call does not wait for the change. The deposed leader is told, and stays the leader until it
-     * has released its term, or for at most its session timeout.
+     * <p>The call does not wait for the change. The cluster notifies the deposed leader, which leads
+     * until it has released its term, or for at most its session timeout.
      *
      * @param options <code>timeout</code>
      */
@@ -205,8 +205,8 @@ public final class DistributedElection<V> {
          * has left the election or is deposed, as <code>promote</code>, <code>demote</code> and
          * <code>evict</code> do.
          *
-         * <p>The call does not wait for the change. The deposed leader is told, and stays the leader until it
-         * has released its term, or for at most its session timeout.
+         * <p>The call does not wait for the change. The cluster notifies the deposed leader, which leads
+         * until it has released its term, or for at most its session timeout.
          *
          * @param options <code>timeout</code>
          */
@@ -336,8 +336,8 @@ public final class DistributedElection<V> {
          * has left the election or is deposed, as <code>promote</code>, <code>demote</code> and
          * <code>evict</code> do.
          *
-         * <p>The call does not wait for the change. The deposed leader is told, and stays the leader until it
-         * has released its term, or for at most its session timeout.
+         * <p>The call does not wait for the change. The cluster notifies the deposed leader, which leads
+         * until it has released its term, or for at most its session timeout.
          *
          * @param options <code>timeout</code>
          */
