@@ -143,11 +143,12 @@ def reached_quota_records(
     new_settings: dict[str, Any] = {}
     if usage:
         encoded_ids = sorted(id.to_bytes() for id in ids)
-        new_settings[_REACHED_PREFIX + namespace] = dict(usage)
         for number, start in enumerate(range(0, len(encoded_ids), IDS_PER_RECORD)):
             new_settings[f"{_IDS_PREFIX}{number}-{namespace}"] = b"".join(
                 encoded_ids[start : start + IDS_PER_RECORD]
             )
+        # After the ids, so that a quota shows as reached only once nodes refuse the calls.
+        new_settings[_REACHED_PREFIX + namespace] = dict(usage)
         if QuotaKind.KEYS in usage:
             new_settings[_OVER_QUOTA_PREFIX + namespace] = encoded_ids[:IDS_PER_RECORD]
     current_settings = {

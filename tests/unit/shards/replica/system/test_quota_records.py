@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+
 from quorate.primitives.errors import Code
 from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.records import decode_record
@@ -103,3 +105,12 @@ def test_the_reserve_is_half_of_the_second_count_and_does_not_grow() -> None:
     settings = log(settings, quotas.reserve_records(settings, "shop", {}))
     assert not quotas.build_refusals(settings).namespaces["shop"].has_reserve
     assert log(settings, quotas.reached_quota_records(settings, "shop", {}, ())) == empty
+
+
+@pytest.mark.parametrize("kind", quotas.QUOTA_KINDS)
+def test_a_quota_shows_as_reached_only_once_its_primitives_are_refused(kind: str) -> None:
+    settings = log({}, quotas.quota_records({}, "shop", {kind: 3}))
+    for record in quotas.reached_quota_records(settings, "shop", {kind: 3}, IDS):
+        assert not quotas.read_reached_quotas(settings)
+        settings = log(settings, [record])
+    assert quotas.build_refusals(settings).primitives.keys() == IDS
