@@ -6,7 +6,7 @@ import shutil
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from dataclasses import replace
-from itertools import product
+from itertools import count, product
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -17,7 +17,9 @@ import quorate
 from quorate.ops.commands.cluster.changes import until_slots_rest
 from quorate.ops.commands.cluster.recover import recover
 from quorate.shards.engine.jobs.outgoing_moves import OutgoingMove, Phase
-from quorate.shards.storage.migrations.tails import open_applier
+from quorate.shards.node.offline.ownership import slots_after
+from quorate.shards.node.offline.recovering import Survivor
+from quorate.shards.storage.migrations.tails import iter_tail, open_applier
 from quorate.shards.storage.store.directory import StoreDirectory
 from quorate.shards.storage.store.rocks import RocksStore
 from tests.helpers.generated_numbers import NUMBERS, Numbers, assert_rising
@@ -135,3 +137,34 @@ async def test_one_group_serves_a_moving_slot_and_its_numbers_rise(
             assert_rising(numbers, numbers := await generate_in_slot(client))
             await client.admin("slot-move", group, history.slot, history.slot)
             await until_slots_rest(client)
+
+
+async def test_a_move_that_group_0_has_forgotten_does_not_spoil_the_next_move(
+    history: History, tmp_path: Path
+) -> None:
+    folder = Path(history.config.data).parent
+    data = copy_group(folder / "planned", history.source, tmp_path / "source")
+    other = copy_group(folder / "done", history.target, tmp_path / "target")
+    with opened(data) as store:
+        system = next(stored for stored in store.replicas() if not stored.identity.group)
+    find = Survivor._find_newest_replicas
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Survivor, "_find_newest_replicas", lambda self: find(self) | {0: ("", system)})
+        recover(data, also=[other], lock_wait=0, yes=True)
+    async with running(replace(history.config, data=data)) as client:
+        for number in count():
+            value = client.value(str(number))
+            await value.set("kept")
+            slot = (await value.position()).primitive.slot
+            if client.driver.core.shard_map.group(slot) == history.source:
+                break
+        await client.admin("slot-move", history.target, slot, slot)
+        await until_slots_rest(client)
+    with opened(data) as store:
+        owned = {
+            one.identity.group: slots_after(open_applier(store, one), iter_tail(store, one))
+            for one in store.replicas()
+        }
+    assert [group for group, slots in owned.items() if slot in slots] == [history.target]
+    async with running(replace(history.config, data=data)) as client:
+        assert await client.value(str(number)).get() == "kept"

@@ -11,7 +11,6 @@ from quorate.primitives.host.moving.export import ACTIVATION, LEVEL_SHIFT, SLOT_
 from quorate.primitives.wire.records import (
     Kind,
     Move,
-    MoveState,
     MoveStep,
     decode_answer,
     decode_entry,
@@ -72,14 +71,6 @@ def keep_only_slots(applier: Applier, kept: Container[int], flush: Callable[[], 
         flush()
         apply_or_raise(applier, [encode_move(Move(MoveStep.RELEASE, _DROP_MOVE_ID, 1, 0, b""))])
         flush()
-
-
-def discard_staged_rows(applier: Applier, moves: Iterable[int]) -> None:
-    """Deletes the rows that these moves have copied to a group, unless the group has activated them."""
-    for move in moves:
-        progress = applier.moves.progress(move)
-        if progress.state == MoveState.STAGING:
-            apply_or_raise(applier, [encode_move(Move(MoveStep.REFUSE, move, progress.attempt, 0, b""))])
 
 
 def apply_or_raise(applier: Applier, records: list[bytes]) -> None:
