@@ -29,9 +29,14 @@ def revision_at(time_s: float) -> int:
     return int((time_s - _ERA_S) * (1 << _REVISION_BITS))
 
 
+def is_related(cluster_id: bytes, other_id: bytes) -> bool:
+    """Returns whether two clusters are the same, or descend from one cluster by restores and recoveries."""
+    return cluster_id[:LINEAGE_PREFIX_BYTES] == other_id[:LINEAGE_PREFIX_BYTES]
+
+
 def is_successor(cluster_id: bytes, previous: bytes) -> bool:
     """Returns whether ``cluster_id`` is a direct or indirect successor of ``previous``."""
-    if cluster_id[:LINEAGE_PREFIX_BYTES] != previous[:LINEAGE_PREFIX_BYTES]:
+    if not is_related(cluster_id, previous):
         return False
     step = int.from_bytes(cluster_id[LINEAGE_PREFIX_BYTES:], "big") - int.from_bytes(
         previous[LINEAGE_PREFIX_BYTES:], "big"

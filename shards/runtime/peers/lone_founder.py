@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from quorate.primitives.wire.succession import LINEAGE_PREFIX_BYTES
+from quorate.primitives.wire.succession import is_related
 from quorate.shards.replica.interfaces.surroundings import Clock
 from quorate.shards.replica.system.hosts import host_of_node
 from quorate.shards.replica.system.machine import RECOVERIES
@@ -53,7 +53,7 @@ class LoneFounder:
         if record.founding is not None and self._clock.unix_ms() - record.founded_ms >= ESTABLISHED_MS:
             return False
         return state is None or (
-            state.shard_map.cluster_id[:LINEAGE_PREFIX_BYTES] != cluster_id[:LINEAGE_PREFIX_BYTES]
+            not is_related(state.shard_map.cluster_id, cluster_id)
             and RECOVERIES not in state.settings
             and all(host_of_node(info.name) == name for info in state.shard_map.nodes.values())
         )
