@@ -18,7 +18,7 @@ from quorate.router.session.network import survey
 from tests.helpers.devprocess import free_port
 from tests.helpers.devprocess import quorate as command
 from tests.helpers.restored_nodes import run, serve
-from tests.helpers.waiting import GUARD_S
+from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
 
@@ -105,3 +105,30 @@ def test_a_new_client_does_not_choose_old_nodes_that_run_beside_a_restored_one(t
         stack.callback(serve(restored, port, "--peer", f"127.0.0.1:{port + PEER_PORTS}").end)
         for url in old.url(), old.url().replace("127.0.0.1", "localhost"):
             assert {read(url) for _ in range(8)} <= {"mismatch", None}
+
+
+def test_a_running_client_follows_a_restore_only_to_the_address_of_a_node(tmp_path: Path) -> None:
+    port, backup, restored = free_port(4), str(tmp_path / "backup"), tmp_path / "restored"
+    old, stale = Cluster(tmp_path, port, groups=1), port + 3
+
+    def has_refused_the_copy() -> bool:
+        with pytest.raises(TimeoutError) as raised:
+            client.map("m").get("k", timeout=0.5)
+        return "restart the program if it should use that copy" in str(raised.value)
+
+    with ExitStack() as stack:
+        stack.callback(old.stop)
+        old.start(*old.names)
+        old.wait_until_ready(*old.names)
+        url = f"{old.url()},127.0.0.1:{stale}"
+        client = stack.enter_context(quorate.blocking.connect(url, call_timeout=GUARD_S))
+        client.map("m").put("k", "saved")
+        run("snapshot", "save", backup, url=old.url())
+        client.map("m").put("k", "newer")
+        run("snapshot", "restore", "--lock-wait=0", backup, str(restored), "--name", "n1")
+        stack.callback((rehearsal := serve(restored, stale)).end)
+        old.stop()
+        wait_until(has_refused_the_copy)
+        rehearsal.end()
+        stack.callback(serve(restored, port).end)
+        assert client.map("m").get("k") == "saved"

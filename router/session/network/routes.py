@@ -287,6 +287,7 @@ class Routes:
         "_dialed_ms",
         "_endpoints",
         "_lost_ms",
+        "_names_members",
         "_next_connection",
         "_random",
         "_settings",
@@ -322,6 +323,8 @@ class Routes:
         """Whether any node has ever accepted the session."""
         self.conflict: ClusterMismatch | None = None
         """The error with which all calls fail if the new client has found two clusters at its addresses."""
+        self._names_members = False
+        """Whether the user's addresses name some node as it names itself, and so are not all aliases."""
         self.seeds: Final = list(dict.fromkeys(seeds))
         """The addresses that the user gave."""
         for address in self.seeds:
@@ -414,10 +417,21 @@ class Routes:
 
     def is_node(self, address: str) -> bool:
         """Whether an address that the client has dialed is known to be the client port of a node."""
+        return self._is_member(address) or self._endpoints[address].has_served
+
+    def _is_member(self, address: str) -> bool:
         shard_map = self.shard_map
-        if shard_map is not None and any(node.client_address == address for node in shard_map.nodes.values()):
+        return shard_map is not None and any(
+            node.client_address == address for node in shard_map.nodes.values()
+        )
+
+    def may_have_successor(self, address: str) -> bool:
+        """Whether a restored or recovered cluster at ``address`` may have replaced the client's cluster. At
+        a stale address it is more likely a rehearsal, while the client's cluster is only out of reach. The
+        shard map lists neither aliases nor the standbys of a single node, so these are never stale."""
+        if self.shard_map is None or self.is_single_node or not self._names_members:
             return True
-        return self._endpoints[address].has_served
+        return self._is_member(address)
 
     # --- Links --------------------------------------------------------------------------------------
 
@@ -545,6 +559,7 @@ class Routes:
             current_addresses = {
                 self._endpoint(node.client_address).address for node in shard_map.nodes.values()
             }
+            self._names_members = self._names_members or not current_addresses.isdisjoint(self.seeds)
             current_addresses.update(self.seeds)
             for address in [address for address in self._endpoints if address not in current_addresses]:
                 if self._endpoints[address].link is None:  # Its node has left the cluster.
