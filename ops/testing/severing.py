@@ -82,11 +82,13 @@ class SeverableNetwork:
 
 
 class _Listener(trio.abc.Listener[Any]):
-    """A listener that holds back accepted connections while the network is cut."""
+    """A listener that holds back accepted connections while the network is cut. A port that polls its
+    ``socket`` instead gets the same from the paused poller."""
 
-    def __init__(self, listener: trio.abc.Listener[Any], network: SeverableNetwork) -> None:
+    def __init__(self, listener: Any, network: SeverableNetwork) -> None:
         self._listener: Final = listener
         self._network: Final = network
+        self.socket: Final = listener.socket
 
     async def accept(self) -> Any:
         stream = await self._listener.accept()

@@ -6,6 +6,7 @@ from contextlib import ExitStack
 
 import pytest
 
+import quorate.testing
 from tests.helpers.devprocess import free_port
 from tests.helpers.restored_nodes import run, serve
 from tests.helpers.waiting import GUARD_S, wait_until
@@ -128,3 +129,21 @@ def test_one_address_of_another_cluster_is_only_an_outage(place, connect, tmp_pa
     assert failure(entries.begin("get", "key", limit=2))[0] == "TimedOut"
     place.start("own")
     assert entries("get", "key") == "own"
+
+
+def test_a_client_prefers_its_cluster_to_a_restored_copy(connect, tmp_path, stack):
+    cluster = stack.enter_context(quorate.testing.cluster(groups=1, grpc=True))
+    stale = Place(tmp_path, stack)
+    entries = connect(f"{cluster.grpc_url},{stale.grpc}").client("map", "entries")
+    entries("put", "key", "saved")
+    run("snapshot", "save", str(tmp_path / "backup"), url=cluster.url)
+    entries("put", "key", "newer")
+    run("snapshot", "restore", "--lock-wait=0", str(tmp_path / "backup"), str(tmp_path / "new"), "--name=n1")
+    stale.start("new")
+    for node in cluster.nodes * 2:
+        node.stop().wait()
+        assert entries("get", "key") == "newer"
+        node.start().wait()
+    for node in cluster.nodes:
+        node.kill()
+    assert entries("get", "key") == "saved"

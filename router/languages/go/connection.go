@@ -104,9 +104,10 @@ func (c *connection) open(s *session) (promise, error) {
 	return first, err
 }
 
-// openCalls opens the stream for calls.
-func (c *connection) openCalls() (err error) {
-	if c.batch, err = c.openBatch(); err == nil && c.link.isDirect {
+// openCalls opens the stream for calls. The test calls would cost a node more than a takeover itself, so a
+// takeover makes them only at a sole address, which is probably a balancer.
+func (c *connection) openCalls(isTakeover bool) (err error) {
+	if c.batch, err = c.openBatch(); err == nil && c.link.isDirect && (!isTakeover || c.endpoint.isSole) {
 		err = c.probe()
 	}
 	return err

@@ -15,6 +15,7 @@ const resolveTime = time.Second
 type endpoint struct {
 	address  string // The address as configured. TLS verifies this name.
 	resolved string // One IP address of that name, with the port; empty if gRPC resolves the name.
+	isSole   bool   // The URL leads to no other endpoint.
 }
 
 func (e endpoint) String() string {
@@ -37,6 +38,7 @@ func (r *route) resolve(ctx context.Context, failed endpoint) []endpoint {
 	}
 	lookups.Wait()
 	endpoints := slices.Concat(byAddress...)
+	endpoints[0].isSole = len(endpoints) == 1
 	rand.Shuffle(len(endpoints), func(i, j int) { endpoints[i], endpoints[j] = endpoints[j], endpoints[i] })
 	if index := slices.Index(endpoints, failed); index >= 0 {
 		endpoints = append(slices.Delete(endpoints, index, index+1), failed)
@@ -51,7 +53,7 @@ func lookUp(ctx context.Context, address string) (endpoints []endpoint) {
 	if err == nil && !isSocket(address) && net.ParseIP(host) == nil {
 		ips, _ := net.DefaultResolver.LookupHost(ctx, host)
 		for _, ip := range slices.Compact(slices.Sorted(slices.Values(ips))) {
-			endpoints = append(endpoints, endpoint{address, net.JoinHostPort(ip, port)})
+			endpoints = append(endpoints, endpoint{address: address, resolved: net.JoinHostPort(ip, port)})
 		}
 	}
 	if endpoints == nil {

@@ -45,8 +45,12 @@ type attempt struct {
 	connection *connection
 	err        *Error
 	isRefused  bool // Calls fail, rather than wait for the next attempt.
+	mayFollow  bool // No other endpoint answers, so the client accepts a restored or recovered cluster.
 	replaced   chan struct{}
 }
+
+// errRestored postpones an endpoint until all others have failed. The restore may be only a rehearsal.
+var errRestored = errors.New("it has a restored copy of the cluster")
 
 // keepConnected serves one connection after another until the client is closed.
 func (l *link) keepConnected() {
@@ -86,6 +90,7 @@ func (l *link) attempt(ctx context.Context, previous *session, better *connectio
 	var reasons []error
 	var foreign []string // The addresses at which a node of another cluster has answered.
 	mayBeOurs := false   // Whether a node has answered otherwise, or was too slow.
+	isAlive := false     // Whether a node has answered otherwise.
 	if oldChild := l.child; better != nil {
 		reasons = append(reasons, a.open(ctx, better, roundTimeout/time.Duration(len(l.addresses))))
 	} else if ctx.Err() == nil {
@@ -96,15 +101,20 @@ func (l *link) attempt(ctx context.Context, previous *session, better *connectio
 			openTimeout = childTime
 		}
 		reasons = append(reasons, err)
-		for _, to := range endpoints {
+		for at, firstTries := 0, len(endpoints); at < len(endpoints); at++ {
+			to := endpoints[at]
 			c, err := l.dial(to)
-			if err == nil {
+			if a.mayFollow = at >= firstTries-1 && !isAlive; err == nil {
 				err = a.open(ctx, c, openTimeout)
 			}
-			if errors.Is(err, ErrClusterMismatch) {
+			if errors.Is(err, errRestored) && at < firstTries {
+				endpoints = append(endpoints, to)
+				continue
+			} else if errors.Is(err, ErrClusterMismatch) {
 				foreign = append(foreign, to.address)
 			} else if !isOfTransport(err) {
-				mayBeOurs = true
+				_, isAnswer := errors.AsType[*Error](err)
+				mayBeOurs, isAlive = true, isAlive || isAnswer
 			}
 			if reasons = append(reasons, err); err == nil || isRefusal(err) || ctx.Err() != nil {
 				break
@@ -164,12 +174,16 @@ func (a *attempt) open(ctx context.Context, c *connection, openTimeout time.Dura
 	defer context.AfterFunc(ctx, func() { c.cancel(nil) })()
 	stop := context.AfterFunc(s.ctx, func() { c.cancel(errSilent) })
 	first, err := c.open(s)
+	if known := l.cluster.Load(); err == nil && !a.mayFollow && known != nil && first.cluster != "" &&
+		first.cluster != *known {
+		err = errRestored
+	}
 	if err == nil {
 		if !isTakeover {
 			openTimeout = microseconds(first.until - clock())
 		}
 		timer.Reset(openTimeout)
-		err = c.openCalls()
+		err = c.openCalls(isTakeover)
 	}
 	if stop(); err == nil {
 		if s = s.attach(c, first); s != nil {

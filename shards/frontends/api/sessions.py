@@ -51,9 +51,9 @@ EARLY_S_MAX: Final = 0.25
 """In an outage, a call fails shortly before its deadline, so that its error can name the unavailable groups.
 At the deadline itself, the caller's gRPC library would report a generic timeout. The call fails early by the
 fraction ``EARLY_SHARE`` of its timeout, but by at most ``EARLY_S_MAX`` seconds."""
-POSTPONED_SHARE: Final = 0.2
+POSTPONED_SHARE: Final = 0.25
 """The longest time for which a takeover postpones the groups without claimed grants, as a fraction of the
-session timeout. Entries of the session in these groups have about a third left when it leaves a frozen
+session timeout. Entries of the session in these groups have about half of it left when it leaves a frozen
 node."""
 _PAUSE_S: Final = 0.01
 NEEDS_SESSION: Final = "this call holds something, so its target needs a session: see SessionService.Open"
@@ -181,6 +181,8 @@ class Session:
             async with self._connect(session_id) as self.client, trio.open_nursery() as self._nursery:
                 # A program does not say whether this session replaces a lost session, so assume that it does.
                 self.client.driver.core.mark_as_successor()
+                if self.moving is not None:
+                    self.client.driver.core.settings.is_movable = self.moving.is_possible
                 if self._first_cluster_id:
                     self.client.driver.core.expect_cluster(self._first_cluster_id)
                 on_started()

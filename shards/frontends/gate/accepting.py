@@ -11,7 +11,7 @@ import os
 import socket
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import Any, Final, NoReturn
+from typing import Any, Final, NoReturn, Protocol, runtime_checkable
 
 import trio
 
@@ -22,7 +22,7 @@ from quorate.shards.runtime.process.faults import ErrorBoundary
 from quorate.shards.storage.store.forks import cancel_close_in_children, close_in_children
 
 _ACTIVITY: Final = "accepting a connection"
-ACCEPT_BATCH_MAX: Final = 16
+ACCEPT_BATCH_MAX: Final = 128
 """The maximum number of connections that are accepted before the node does other work. It must not be too
 low. A busy node starts a round only every ``INTERVAL_MAX_S`` (see
 ``shards/runtime/process/round_pacing.py``), and must quickly accept all clients of another node that
@@ -36,6 +36,13 @@ _UNSENT_BYTES: Final = 16 * 1024
 limit."""
 Accept = Callable[[Any, str], object]
 """A callback for a new connection. It gets the connected stream and the peer's host."""
+
+
+@runtime_checkable
+class _HasSocket(Protocol):
+    """A listener on a socket of the operating system."""
+
+    socket: trio.socket.SocketType
 
 
 class AcceptedStream:
@@ -80,7 +87,7 @@ async def accept_all(listener: trio.abc.Listener[Any], poller: Poller | None, ac
     listener uses TCP, ``accept`` gets each connection as an :class:`AcceptedStream`. Otherwise it gets the
     listener's own stream type."""
     async with listener:
-        if poller is not None and isinstance(listener, trio.SocketListener):
+        if poller is not None and isinstance(listener, _HasSocket):
             with _duplicate_socket(listener) as raw:
                 while True:
                     await _warn_and_pause(await _accept_polled(raw, poller, accept))
@@ -101,7 +108,7 @@ async def _warn_and_pause(error: OSError) -> None:
 
 
 @contextmanager
-def _duplicate_socket(listener: trio.SocketListener) -> Iterator[socket.socket]:
+def _duplicate_socket(listener: _HasSocket) -> Iterator[socket.socket]:
     """Yields a duplicate of the listening socket, as a non-blocking standard library socket."""
     raw = socket.socket(fileno=os.dup(listener.socket.fileno()))
     close_in_children(raw.close)

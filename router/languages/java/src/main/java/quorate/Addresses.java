@@ -59,8 +59,12 @@ final class Addresses {
     private int rounds;
     /** The names at which a node of another cluster has answered in this round. */
     private final Set<String> foreign = new HashSet<>();
+    /** The addresses that this round tries a second time, at its end. */
+    private final Set<Address> postponed = new HashSet<>();
     /** Whether a node has answered otherwise in this round, or was too slow. */
     private boolean mayBeOurs;
+    /** Whether a node has refused the session in this round, for another reason than its cluster. */
+    private boolean isAlive;
     /**
      * Whether the first round has begun. An attempt at the node that the alarm has chosen comes before it.
      */
@@ -80,7 +84,8 @@ final class Addresses {
             round.addAll(resolved);
             hasBegun = true;
             foreign.clear();
-            mayBeOurs = false;
+            postponed.clear();
+            mayBeOurs = isAlive = false;
             return round.remove();
         });
     }
@@ -95,6 +100,20 @@ final class Addresses {
         boolean isLast = hasBegun && round.isEmpty();
         if (isLast) rounds++;
         return isLast;
+    }
+
+    /** Notes the error with which a service, the network or a balancer has ended an attempt. */
+    void onRefusal(QuorateException why) {
+        isAlive |= !why.isOfTransport && !(why instanceof ClusterMismatchException);
+    }
+
+    /**
+     * Puts off an address with a restored or recovered cluster while another node may answer, since the
+     * restore may be only a rehearsal. Returns false if no other node does.
+     */
+    boolean postpone(Address address) {
+        if (!hasBegun || isAlive) return true;
+        return !round.isEmpty() && postponed.add(address) && round.add(address);
     }
 
     /**

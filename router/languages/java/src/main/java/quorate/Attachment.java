@@ -4,6 +4,7 @@ import io.grpc.ClientCall;
 import io.grpc.ConnectivityState;
 import io.grpc.Status;
 import java.time.Duration;
+import java.util.Arrays;
 import java.util.LinkedHashSet;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
@@ -61,6 +62,7 @@ final class Attachment {
         link = session.link;
         carriers = new Carriers(this, connection);
         pings = openStream(connection, OPEN, Streams.UNLIMITED, this::onPromise, error -> {
+            if (error != null && id == null && !isOver) link.addresses.onRefusal(error);
             onStreamError(error);
             if (link.state == Quorate.State.CLOSED) disconnected.complete(null);
         });
@@ -158,6 +160,11 @@ final class Attachment {
             return;
         }
         byte[] cluster = in.one(Wire.OPEN_RESPONSE_CLUSTER, Codec.BYTES);
+        boolean isRestored = cluster.length > 0 && link.cluster.length > 0 && !Arrays.equals(cluster, link.cluster);
+        if (isRestored && id == null && link.addresses.postpone(connection.address())) {
+            fail("it has a restored copy of the cluster");
+            return;
+        }
         if (cluster.length > 0) link.cluster = cluster;
         boolean isMovable = in.one(Wire.OPEN_RESPONSE_IS_MOVABLE, Codec.BOOL);
         if (id == null && session.isMoving) {
@@ -193,8 +200,10 @@ final class Attachment {
             else onStreamError(error);
         });
         batch = new Batch(session, calls, promise.one(Wire.OPEN_RESPONSE_API_VERSION, Codec.INT));
-        // Empty calls find a balancer that sends some of them to nodes without this session.
-        probes = link.endpoints.isDirect ? PROBES : 0;
+        // Empty calls find a balancer that sends some of them to nodes without this session. They would cost a
+        // node more than a takeover itself, so a takeover makes them only at a sole address.
+        boolean isUrgent = session.isMoving && link.addresses.count() > 1;
+        probes = link.endpoints.isDirect && !isUrgent ? PROBES : 0;
         for (int left = probes; left > 0; left--) openBatch(in -> {}, this::onProbeResult).halfClose();
         if (probes == 0) becomeOpen();
     }
