@@ -52,16 +52,24 @@ func (l *link) firstAlarmTime() time.Duration {
 }
 
 // watchPings abandons the connection if its pings get no healthy answer, but only once another node has
-// passed a health check.
+// passed a health check. The search for that node begins after half the time, since it fails no call.
 func (s *session) watchPings(c *connection) {
 	baseTime, timeout := s.link.firstAlarmTime(), s.link.SessionTimeout
-	for delay := delayMin; c.ctx.Err() == nil; {
+	var search *search
+	defer func() { search.stop() }()
+	for c.ctx.Err() == nil {
 		isYoung := time.Since(c.openedAt) < timeout
 		if !isYoung {
 			s.alarmTime = baseTime
 		}
-		if waited, ok := s.agePings(c, 0); !ok {
-			delay = delayMin
+		waited, ok := s.agePings(c, 0)
+		if !ok || waited < s.alarmTime/2 {
+			search.stop()
+			search = nil
+		} else if search == nil {
+			search = s.link.startSearch(c)
+		}
+		if !ok {
 			select {
 			case <-c.alarm.pinged:
 			case <-c.ctx.Done():
@@ -70,16 +78,55 @@ func (s *session) watchPings(c *connection) {
 			began := time.Now()
 			pause(c.ctx, min(alarmStep, s.alarmTime-waited))
 			s.agePings(c, min(time.Since(began), 2*alarmStep)) // A pause of the program does not count.
-		} else if better := s.link.findServing(c.ctx, c.endpoint); better == nil {
-			delay = backOff(c.ctx, delay)
-		} else if waited, _ := s.agePings(c, 0); waited < s.alarmTime {
-			better.close()
-		} else {
+		} else if !search.isDone(alarmStep) || search.found == nil {
+			continue
+		} else if waited, _ := s.agePings(c, 0); waited >= s.alarmTime {
 			if isYoung { // A false alarm fails the writes in flight, so wait longer next time.
 				s.alarmTime = min(2*s.alarmTime, max(baseTime, timeout/3))
 			}
-			c.alarm.better = better
+			c.alarm.better, search.found = search.found, nil
 			c.cancel(errAlarm)
+		}
+	}
+}
+
+// search looks for a healthy node in the background.
+type search struct {
+	cancel context.CancelFunc
+	done   chan struct{}
+	found  *connection // Read it only when the search is done. It is nil if the search was cancelled.
+}
+
+func (l *link) startSearch(c *connection) *search {
+	ctx, cancel := context.WithCancel(c.ctx)
+	s := &search{cancel: cancel, done: make(chan struct{})}
+	go func() {
+		defer close(s.done)
+		for delay := delayMin; ctx.Err() == nil; delay = backOff(ctx, delay) {
+			if s.found = l.findServing(ctx, c.endpoint); s.found != nil {
+				return
+			}
+		}
+	}()
+	return s
+}
+
+// isDone waits for the search's end, for at most that long.
+func (s *search) isDone(patience time.Duration) bool {
+	select {
+	case <-s.done:
+		return true
+	case <-time.After(patience):
+		return false
+	}
+}
+
+// stop ends the search, and closes the connection that it has found. The search may be nil.
+func (s *search) stop() {
+	if s != nil {
+		s.cancel()
+		if <-s.done; s.found != nil {
+			s.found.close()
 		}
 	}
 }
@@ -98,25 +145,36 @@ func (s *session) agePings(c *connection, elapsed time.Duration) (time.Duration,
 	return c.alarm.awaited[0].waited, true
 }
 
-// findServing returns a connection to the first other node that reports good health, or nil.
+// findServing returns a connection to the first other node that reports good health, or nil. All sessions of
+// a frozen node search at once, so it asks one random node first, and does not give up a slow connection.
 func (l *link) findServing(ctx context.Context, current endpoint) (healthy *connection) {
-	candidates := l.resolve(ctx, current)
+	candidates, timeout := l.resolve(ctx, current), 3*healthTime
 	if len(candidates) > 1 {
 		candidates = slices.DeleteFunc(candidates, func(e endpoint) bool { return e == current })
 	} else { // A single address may be a balancer, which picks a node for each affinity value.
-		candidates = slices.Repeat(candidates, balancerChecks)
+		candidates, timeout = slices.Repeat(candidates, balancerChecks), healthTime
 	}
-	ctx, cancel := context.WithTimeout(ctx, healthTime)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var checks sync.WaitGroup
 	var mu sync.Mutex
-	for _, to := range candidates {
+	for i, to := range candidates {
 		checks.Go(func() {
+			if i > 0 && !to.isSole {
+				pause(ctx, healthTime/2)
+			}
+			if ctx.Err() != nil {
+				return
+			}
 			c, err := l.dial(to)
 			if err != nil {
 				return
 			}
 			isServing := c.isServing(ctx)
+			for !isServing && !to.isSole && ctx.Err() == nil {
+				pause(ctx, 2*alarmStep)
+				isServing = c.isServing(ctx)
+			}
 			mu.Lock()
 			defer mu.Unlock()
 			if isServing && healthy == nil {

@@ -51,7 +51,7 @@ EARLY_S_MAX: Final = 0.25
 """In an outage, a call fails shortly before its deadline, so that its error can name the unavailable groups.
 At the deadline itself, the caller's gRPC library would report a generic timeout. The call fails early by the
 fraction ``EARLY_SHARE`` of its timeout, but by at most ``EARLY_S_MAX`` seconds."""
-POSTPONED_SHARE: Final = 0.25
+POSTPONED_SHARE: Final = 0.35
 """The longest time for which a takeover postpones the groups without claimed grants, as a fraction of the
 session timeout. Entries of the session in these groups have about half of it left when it leaves a frozen
 node."""

@@ -11,6 +11,7 @@ import java.util.concurrent.TimeUnit;
  * Moves the session away from a node that is frozen or cut off. Runs on the loop.
  *
  * <p>A move fails the writes in flight. So the session stays until another node has passed a health check.
+ * The search for that node begins after half the time, since it fails no call.
  */
 final class Alarm {
     private static final String CHECK = "/grpc.health.v1.Health/Check";
@@ -61,6 +62,10 @@ final class Alarm {
          * the program rings no alarm.
          */
         private long left = delay;
+        /** The time until the next search. */
+        private long untilSearch = delay / 2;
+        /** The candidate that has passed its check. */
+        private Endpoints.Connection better;
         private int searches;
         /** The connections that are being checked. */
         private final List<Endpoints.Connection> candidates = new ArrayList<>();
@@ -73,17 +78,19 @@ final class Alarm {
         }
 
         private void step() {
-            if ((left -= STEP_MICROS) > 0) return;
-            left = Long.MAX_VALUE;
-            rangAt = Clock.now();
+            left -= STEP_MICROS;
+            if (better != null) moveIfDue();
+            if (better != null || (untilSearch -= STEP_MICROS) > 0) return;
+            untilSearch = Long.MAX_VALUE;
             link.addresses.findAlternatives(attachment.connection.address())
                 .thenCompose(others -> CompletableFuture.allOf(
                     others.stream().map(this::check).toArray(CompletableFuture[]::new)))
-                .whenCompleteAsync((none, error) -> left = STEP_MICROS << Math.min(3, searches++), link.loop);
+                .whenCompleteAsync(
+                    (none, error) -> untilSearch = STEP_MICROS << Math.min(3, searches++), link.loop);
         }
 
         /**
-         * Checks a node's health, and moves there if it is serving. The future completes once the node has
+         * Checks a node's health, and chooses it if it is serving. The future completes once the node has
          * answered or failed.
          */
         private CompletableFuture<Void> check(Addresses.Address address) {
@@ -100,7 +107,9 @@ final class Alarm {
                 }
                 var call = Streams.start(connection, CHECK, 1, () -> {}, in -> {
                     boolean isServing = in.one(STATUS, Codec.INT) == SERVING;
-                    if (isServing && candidates.remove(connection)) move(connection);
+                    if (!isServing || better != null || !candidates.remove(connection)) return;
+                    better = connection;
+                    moveIfDue();
                 }, (status, trailers) -> checked.complete(null));
                 call.sendMessage(new byte[0]);
                 call.halfClose();
@@ -108,13 +117,18 @@ final class Alarm {
             }, link.loop);
         }
 
-        private void move(Endpoints.Connection better) {
+        private void moveIfDue() {
+            if (left > 0) return;
+            var chosen = better;
+            better = null;
+            rangAt = Clock.now();
             // If all nodes are slow, moving from one to the next would only fail writes.
             if (attachment.age() < timeout) delay = Math.max(delay, Math.min(2 * delay, timeout / 3));
-            link.moveTo(better);
+            link.moveTo(chosen);
         }
 
         void endSearch() {
+            if (better != null) better.channel().shutdownNow();
             candidates.forEach(connection -> connection.channel().shutdownNow());
             candidates.clear();
         }
