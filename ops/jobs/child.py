@@ -118,5 +118,5 @@ class Child:
 
     def _find_live_pids(self) -> set[int]:
         running = {self._process.pid} if self._poll() is None else set()
-        is_own_session = not self._front.has_terminal
+        is_own_session = self._front.is_own_session
         return running | find_descendants(os.getsid(0), self._known_pids, is_own_session=is_own_session)

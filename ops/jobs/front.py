@@ -78,6 +78,8 @@ class Front:
     group: int
     """The front's process group."""
     has_terminal: bool
+    is_own_session: bool
+    """Whether the holder and the command get a process session of their own."""
     mask: set[int]
     """The signals that were blocked at the start of the program."""
     orders: int
@@ -146,8 +148,17 @@ def run_behind_front(hold: Callable[[Front], int], *, held: str, grace_s: float)
     read_fd, write_fd = os.pipe()
     sys.stdout.flush()
     sys.stderr.flush()
+    # Outside Linux, only a session shows the command's orphans. But to a holder around this one, such as
+    # `election run`, a new session would make the command a daemon, which it does not stop.
+    is_own_session = sys.platform != "linux" and not is_on_terminal and "QUORATE_SESSION" not in os.environ
     front = Front(
-        os.getpid(), os.getpgid(0), is_on_terminal, mask, orders=read_fd, announced=mmap(-1, _TARGET.size)
+        os.getpid(),
+        os.getpgid(0),
+        is_on_terminal,
+        is_own_session,
+        mask,
+        orders=read_fd,
+        announced=mmap(-1, _TARGET.size),
     )
     holder = os.fork()
     if holder == 0:
@@ -156,9 +167,9 @@ def run_behind_front(hold: Callable[[Front], int], *, held: str, grace_s: float)
     os.close(read_fd)
     code = _forward_signals(holder, awaited_signals, write_fd)
     if code < 0:
-        session = os.getsid(0) if is_on_terminal else holder
+        session = holder if is_own_session else os.getsid(0)
         _stop_command(
-            session, set(_TARGET.unpack(front.announced)) - {0}, grace_s, is_own_session=not is_on_terminal
+            session, set(_TARGET.unpack(front.announced)) - {0}, grace_s, is_own_session=is_own_session
         )
         notice(f"lost {held}: the process that held it {describe_exit(code)}; the command has ended")
         return LOST
@@ -169,10 +180,10 @@ def _become_holder(hold: Callable[[Front], int], front: Front) -> NoReturn:
     code = FAILED
     try:
         # Leave the foreground group, which gets signals from the terminal.
-        if front.has_terminal:
-            os.setpgid(0, 0)
-        else:
+        if front.is_own_session:
             os.setsid()
+        else:
+            os.setpgid(0, 0)
         adopt_orphans()
         signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGCHLD})

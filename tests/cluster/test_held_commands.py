@@ -6,6 +6,7 @@ from __future__ import annotations
 import os
 import pty
 import select
+import shlex
 import shutil
 import signal
 import subprocess
@@ -338,3 +339,28 @@ def test_at_a_terminal_passwords_and_job_control_work_and_the_lock_is_kept(node:
     finally:
         terminal.close()
     wait_until(lambda: not is_held(run, "tty"))
+
+
+@pytest.mark.parametrize("ending", ["delete", "kill"])
+def test_a_nested_command_ends_before_the_outer_lock_passes_on(node: Node, ending: str) -> None:
+    inner = [
+        *COMMAND,
+        "lock",
+        "run",
+        f"inner {ending}",
+        "--grace",
+        "10m",
+        "--",
+        "sh",
+        "-c",
+        f"trap '' TERM; {UP}",
+    ]
+    with job(node, f"outer-{ending}", f"exec {shlex.join(inner)}", "--grace", "100ms") as one:
+        pid = one.wait_until_up()
+        if ending == "kill":
+            one.process.kill()
+        else:
+            assert quorate("primitive", "delete", "outer-delete", "--yes", url=node.url).returncode == 0
+        script = f"kill -0 {pid} 2> /dev/null && echo it runs"
+        done = quorate("lock", "run", f"outer-{ending}", "--", "sh", "-c", script, url=node.url)
+        assert (done.returncode, done.stdout) == (1, "")
