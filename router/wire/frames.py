@@ -70,7 +70,7 @@ class FrameKind:
     """From the node: it is stopping."""
     LEADERS: Final = 13
     """Sent by a node that has forwarded requests. It lists the leader of each group that the requests went
-    to."""
+    to. An empty list says that the shard map has a new address."""
     WATCH: Final = 14
     """From the client; see :class:`watchframes.WatchRequest`."""
     WATCH_ENDED: Final = 15

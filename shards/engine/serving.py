@@ -6,6 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
+from quorate.router.wire.frames import FrameKind, encode_control
 from quorate.router.wire.status import Counters
 from quorate.shards.engine.access.audit import Audit, Caller, audit_quota_refusal
 from quorate.shards.engine.access.clients import Clients
@@ -58,6 +59,8 @@ class Serving:
         not see callers that are idle."""
         clients = Clients(process.client)
         self._clients: Final = clients
+        self._addresses: set[str] = set()
+        """The client addresses of all nodes, when the cluster's state last changed."""
         context.outbox.over_quota = lambda number, text: audit_quota_refusal(
             audit, clients.caller(number), text
         )
@@ -194,6 +197,18 @@ class Serving:
         """Times out administrators' requests, and applies changed rights to connections."""
         self._admin.tick(now_ms)
         self.access.tick(now_ms)
+
+    def announce_addresses(self) -> None:
+        """Tells all clients to fetch the shard map, if it has a new address. A client that knows only the
+        previous nodes would be stranded when these fail or leave."""
+        shard_map = self._context.cluster.shard_map
+        if shard_map is None:
+            return
+        addresses = {node.client_address for node in shard_map.nodes.values()}
+        if not addresses <= self._addresses:
+            for connection in self._clients.callers:
+                self._context.outbox.client(connection, encode_control(FrameKind.LEADERS, []))
+        self._addresses = addresses
 
     def on_client_opened(self, connection: int, caller: Caller) -> None:
         """Registers a client that has completed its handshake."""

@@ -34,6 +34,7 @@ TRACES_PER_FRAME_MAX: Final = 64
 requests."""
 REFRESH_MS: Final = 30_000
 """The client asks for a newer shard map this often. Otherwise it might know only nodes that are gone."""
+SPREAD_MS_PER_NODE: Final = 500
 TICK_INTERVAL_MAX_MS: Final = 60_000
 """The client checks its timers at least this often."""
 _WINDOWS_MAX: Final = 4
@@ -163,6 +164,7 @@ class Connections:
         "_name",
         "_outgoing",
         "_queued_frames",
+        "_random",
         "_to_close",
         "_to_dial",
         "_token",
@@ -184,6 +186,7 @@ class Connections:
         returns the access token to present at an address, and raises ``PermissionDenied`` if it must not be
         sent there."""
         self._token: Final = token
+        self._random: Final = random
         self.routes: Final = Routes(addresses, random, settings)
         self.wake_ms = 0
         """When the core has to check its timers again."""
@@ -277,6 +280,15 @@ class Connections:
         """Records that a node has answered a request for the shard map, with or without a newer map."""
         self._map_asked = False
         self._map_ms = now_ms
+
+    def refresh_map_soon(self, now_ms: int) -> None:
+        """Brings the next request for the shard map forward, because the cluster has a new address. All
+        clients ask, so those that know several nodes spread their requests."""
+        shard_map = self.routes.shard_map
+        others = 0 if shard_map is None else max(0, len(shard_map.nodes) - 1)
+        due_ms = now_ms + self._random.randrange(0, 1 + others * SPREAD_MS_PER_NODE)
+        self._map_ms = min(self._map_ms, due_ms - REFRESH_MS)
+        self.wake_by(now_ms, due_ms)
 
     def _refresh_map(self, now_ms: int) -> None:
         if now_ms >= self._map_ms + REFRESH_MS:
