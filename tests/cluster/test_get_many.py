@@ -1,4 +1,4 @@
-"""A ``get_many`` of few keys, which asks its partitions without a task for each."""
+"""A ``get_many`` asks its partitions without a task for each, and shows one moment."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import pytest
 import quorate
 import quorate.blocking
 from quorate.primitives.handles.many import fetch_many
+from quorate.primitives.handles.moments import CHECKED_READS
 from tests.helpers.steady import steady_cluster
 from tests.helpers.waiting import GUARD_S
 
@@ -97,3 +98,22 @@ def test_a_thread_gets_the_same_before_and_after_its_reads_turn_direct(node):
             assert entries.get_many([1, 2, 3]) == {1: entries.get(1), 2: 3, 3: 4}
         entries.delete()
         assert entries.get_many(ITEMS) == {}
+
+
+@pytest.mark.parametrize(("kind", "add"), [("map", "increment"), ("counter_map", "add")])
+async def test_keys_that_change_after_every_round_are_read_in_a_transaction(node, monkeypatch, kind, add):
+    async with quorate.connect(node.url) as client, quorate.connect(node.url) as other:
+        ours, theirs = (getattr(one, kind)(f"busy {kind}") for one in (client, other))
+        query_each, rounds = type(client)._query_each, 0
+
+        async def write_after(self, *arguments):
+            nonlocal rounds
+            answers = await query_each(self, *arguments)
+            rounds += 1
+            await other.transact(*[(getattr(theirs, add), key, 1) for key in ITEMS], across_groups=True)
+            return answers
+
+        await getattr(theirs, add)("other", 1)
+        monkeypatch.setattr(type(client), "_query_each", write_after)
+        assert await ours.get_many([*ITEMS, "missing"]) == dict.fromkeys(ITEMS, rounds)
+        assert rounds == 2 * CHECKED_READS

@@ -39,6 +39,10 @@ EXEMPT: Final = {
     "etcd HOLD": "it changes no result; it only keeps a slow read from failing, which any call may do",
     "counter HAS_NUMBER": "only `atomically` sends it; the workload `bank` judges that by its own books",
     "sorted_map HAS_RANGE": "only `atomically` sends it, like HAS_NUMBER",
+    **{
+        f"{name} UNCHANGED": "only a `get_many` of several pages sends it; `bank` judges that by its books"
+        for name in ("map", "sorted_map", "counter_map")
+    },
     "work_queue SUBMIT_KEYED": "histories record no keys of tasks; test_work_queue_keys.py has a model",
     "group PUT_BACK": "only the gRPC API sends it, after a takeover; test_moved_sessions.py checks it",
     "lock FORFEIT": "only the gRPC API sends it, for a lost grant; test_moved_sessions.py checks it",

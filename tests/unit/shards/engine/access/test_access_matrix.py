@@ -92,7 +92,7 @@ COMMANDS: Final = {
 }
 """They need the right to write, but ALARM and a machine's LOAD, RETRY and DROP need that to administer."""
 QUERIES: Final = {
-    "map": "GET CONTAINS SIZE PAGE GET_MANY HOLDER WAITING TTL HAS_REVISION ROWS",
+    "map": "GET CONTAINS SIZE PAGE GET_MANY HOLDER WAITING TTL HAS_REVISION UNCHANGED ROWS",
     "counter": "GET HAS_NUMBER",
     "lock": "HOLDER WAITING",
     "value": "GET PAGE HAS_REVISION ROWS",
@@ -103,10 +103,11 @@ QUERIES: Final = {
     "work_queue": "STATS PAGE PAGE GET LIMITS ERRORS ROWS",
     "semaphore": "STATE PAGE",
     "read_write_lock": "PAGE",
-    "counter_map": "GET GET_MANY SIZE TOTAL PAGE RANKS",
+    "counter_map": "GET GET_MANY UNCHANGED SIZE TOTAL PAGE RANKS",
     "multimap": "VALUES COUNT CONTAINS SIZE PAGE KEYS",
     "group": "GET PAGE",
-    "sorted_map": "GET CONTAINS SIZE PAGE GET_MANY HOLDER WAITING TTL HAS_REVISION ROWS RANGE HAS_RANGE",
+    "sorted_map": "GET CONTAINS SIZE PAGE GET_MANY HOLDER WAITING TTL HAS_REVISION UNCHANGED ROWS RANGE"
+    " HAS_RANGE",
     "sorted_set": "CONTAINS SIZE PAGE ROWS RANGE",
     "latch": "COUNT",
     "barrier": "STATE",

@@ -1,0 +1,152 @@
+"""Reads many keys as they were at one moment, for a linearizable ``get_many``.
+
+One page is atomic. After several pages, the client asks each partition whether the keys have changed since
+their page was read. If none has, all pages were true when the last one arrived. That check writes nothing and
+delays no writer. If the keys keep changing, a read-only transaction reserves and reads them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Any, Final, NamedTuple
+
+from quorate.primitives.errors import Code, Deleted, OutcomeUnknown, SessionLost, TooLarge, UpgradeNeeded
+from quorate.primitives.handles.handle import LINEARIZABLE, Handle, ReadLevel, check_read
+from quorate.primitives.handles.many import count_fitting_keys, fetch_many, fetch_previous_values
+from quorate.primitives.handles.steps import NotApplied, ReadStep
+from quorate.primitives.replicated.unchanged import UNCHANGED_OP
+from quorate.primitives.wire.limits import PAGE_ROWS_MAX
+from quorate.primitives.wire.pages import decode_series
+from quorate.primitives.wire.records import Answer, Read
+
+Contents = list[bytes | None]
+"""The content of each key, or None for a missing key."""
+
+CHECKED_READS: Final = 2
+"""The number of reads with a check that precede a transaction."""
+TRANSACTIONS_MAX: Final = 5
+
+
+@dataclass(frozen=True, slots=True)
+class _EachKey(ReadLevel):
+    """The class of :data:`EACH_KEY`."""
+
+
+EACH_KEY: Final = _EachKey()
+"""Makes ``get_many`` read each key linearizably, but at a moment of its own. The integrations use it for keys
+that do not depend on each other, because it saves the check."""
+
+
+class ManyQuery(NamedTuple):
+    """Describes how a type reads many keys."""
+
+    op: int
+    """The query that takes keys, and returns their contents in the same order."""
+    content_of: Callable[[bytes], bytes]
+    """Converts a value from the history to a content of that query."""
+    has_revisions: bool
+    """Whether a content includes the entry's revision."""
+
+
+class _Page(NamedTuple):
+    partition: int
+    keys: list[bytes]
+    answer: Answer
+
+
+async def read_many(handle: Handle, query: ManyQuery, keys: Sequence[bytes], read: ReadLevel) -> Contents:
+    """Returns the content of each of the distinct ``keys``. A linearizable read shows one moment."""
+    port = handle._port
+    if port.gathering.step is not None:
+        return await get_many(handle, query, keys)
+    if read is EACH_KEY or check_read(read).level != Read.LINEARIZABLE or not keys:
+        return await fetch_many(port, handle._ref, query.op, keys, read)
+    cause: Exception | None = None
+    for _ in range(TRANSACTIONS_MAX):
+        for _ in range(CHECKED_READS):
+            if (contents := await _read_and_check(handle, query, keys)) is not None:
+                return contents
+        try:
+            return await port._read_in_transaction(ReadStep(handle, get_many, (handle, query, keys), {}))
+        except (OutcomeUnknown, SessionLost, TooLarge) as error:  # It has only read, so a retry is safe.
+            cause = error
+        except NotApplied as error:
+            if not isinstance(error.__cause__, TooLarge):
+                raise (error.__cause__ or error) from None
+            cause = error.__cause__
+    raise TooLarge(
+        f"get_many found no moment to read {len(keys):,} changing keys of {handle!r} ({cause}): read fewer "
+        "keys at once, or pass read=SEQUENTIAL if they may show different moments"
+    ) from cause
+
+
+async def get_many(handle: Handle, query: ManyQuery, keys: Sequence[bytes]) -> Contents:
+    """Reads the keys as a step of a transaction. Error messages show this function's name."""
+    contents = await fetch_many(handle._port, handle._ref, query.op, keys, LINEARIZABLE)
+    for index, value in (await fetch_previous_values(handle._port, keys)).items():
+        contents[index] = None if value is None else query.content_of(value)
+    return contents
+
+
+async def _read_and_check(handle: Handle, query: ManyQuery, keys: Sequence[bytes]) -> Contents | None:
+    """Returns None if an entry has changed meanwhile, or if the primitive was deleted."""
+    port, ref = handle._port, handle._ref
+    if ref.primitive is None and await port.partitions(ref) is None:
+        return [None] * len(keys)
+    if (resolved := ref.last) is None:
+        return None
+    unread: dict[int, list[bytes]] = {}
+    for key in keys:
+        unread.setdefault(port._locate(resolved, key)[1], []).append(key)
+    contents: dict[bytes, bytes | None] = {}
+    rounds: list[list[_Page]] = []
+    try:
+        while unread:
+            asked = {number: _first_page(rest) for number, rest in unread.items()}
+            answers = await port._query_each(ref, query.op, asked, LINEARIZABLE)
+            rounds.append(pages := [])
+            for (number, page_keys), answer in zip(asked.items(), answers, strict=True):
+                if answer is None or ref.last != resolved:
+                    return None
+                series = decode_series(answer.result)
+                contents.update(zip(page_keys, series, strict=False))
+                pages.append(_Page(number, page_keys[: len(series)], answer))
+                del unread[number][: len(series)]
+                if not unread[number]:
+                    del unread[number]
+        # If the last round has a single page, the moment of that page serves for all, and it needs no check.
+        for pages in rounds[:-1] if len(rounds[-1]) == 1 else rounds:
+            if not await _are_unchanged(handle, query, pages) or ref.last != resolved:
+                return None
+    except Deleted:
+        if ref.only is not None:
+            raise
+        return None
+    return [contents[key] for key in keys]
+
+
+def _first_page(keys: list[bytes]) -> list[bytes]:
+    return keys[: count_fitting_keys(keys[:PAGE_ROWS_MAX])]
+
+
+async def _are_unchanged(handle: Handle, query: ManyQuery, pages: list[_Page]) -> bool:
+    """Checks pages of different partitions."""
+    port, ref = handle._port, handle._ref
+    checks: dict[int, list[Any]] = {page.partition: [page.answer.revision, *page.keys] for page in pages}
+    try:
+        answers = await port._query_each(ref, UNCHANGED_OP, checks, LINEARIZABLE)
+    except UpgradeNeeded:  # A node of release 1.3 lacks the query.
+        reads = {page.partition: page.keys for page in pages}
+        answers = await port._query_each(ref, query.op, reads, LINEARIZABLE)
+        return all(_proves_unchanged(query, *pair) for pair in zip(pages, answers, strict=True))
+    return all(answer is not None and answer.code == Code.OK for answer in answers)
+
+
+def _proves_unchanged(query: ManyQuery, page: _Page, again: Answer | None) -> bool:
+    """Returns whether a second read of a page rules out a change in between."""
+    if again is None or again.result != page.answer.result:
+        return False
+    return again.revision == page.answer.revision or (
+        query.has_revisions and None not in decode_series(again.result)
+    )
