@@ -49,10 +49,8 @@ class ManyQuery(NamedTuple):
     """Whether a content includes the entry's revision."""
 
 
-class _Page(NamedTuple):
-    partition: int
-    keys: list[bytes]
-    answer: Answer
+_Page = tuple[int, list[bytes], Answer]
+"""A partition, the keys that its answer covers, and that answer."""
 
 
 async def read_many(handle: Handle, query: ManyQuery, keys: Sequence[bytes], read: ReadLevel) -> Contents:
@@ -101,20 +99,21 @@ async def _read_and_check(handle: Handle, query: ManyQuery, keys: Sequence[bytes
         unread.setdefault(port._locate(resolved, key)[1], []).append(key)
     contents: dict[bytes, bytes | None] = {}
     rounds: list[list[_Page]] = []
+    are_few = len(_first_page(list(keys))) == len(keys)
     try:
         while unread:
-            asked = {number: _first_page(rest) for number, rest in unread.items()}
+            asked = unread if are_few else {number: _first_page(rest) for number, rest in unread.items()}
             answers = await port._query_each(ref, query.op, asked, LINEARIZABLE)
             rounds.append(pages := [])
+            before, unread = unread, {}
             for (number, page_keys), answer in zip(asked.items(), answers, strict=True):
                 if answer is None or ref.last != resolved:
                     return None
                 series = decode_series(answer.result)
                 contents.update(zip(page_keys, series, strict=False))
-                pages.append(_Page(number, page_keys[: len(series)], answer))
-                del unread[number][: len(series)]
-                if not unread[number]:
-                    del unread[number]
+                pages.append((number, page_keys[: len(series)], answer))
+                if len(series) < len(before[number]):
+                    unread[number] = before[number][len(series) :]
         # If the last round has a single page, the moment of that page serves for all, and it needs no check.
         for pages in rounds[:-1] if len(rounds[-1]) == 1 else rounds:
             if not await _are_unchanged(handle, query, pages) or ref.last != resolved:
@@ -133,20 +132,22 @@ def _first_page(keys: list[bytes]) -> list[bytes]:
 async def _are_unchanged(handle: Handle, query: ManyQuery, pages: list[_Page]) -> bool:
     """Checks pages of different partitions."""
     port, ref = handle._port, handle._ref
-    checks: dict[int, list[Any]] = {page.partition: [page.answer.revision, *page.keys] for page in pages}
+    checks: dict[int, list[Any]] = {number: [answer.revision, *keys] for number, keys, answer in pages}
     try:
         answers = await port._query_each(ref, UNCHANGED_OP, checks, LINEARIZABLE)
     except UpgradeNeeded:  # A node of release 1.3 lacks the query.
-        reads = {page.partition: page.keys for page in pages}
+        reads = {number: keys for number, keys, _ in pages}
         answers = await port._query_each(ref, query.op, reads, LINEARIZABLE)
-        return all(_proves_unchanged(query, *pair) for pair in zip(pages, answers, strict=True))
+        return all(
+            _proves_unchanged(query, page[2], again) for page, again in zip(pages, answers, strict=True)
+        )
     return all(answer is not None and answer.code == Code.OK for answer in answers)
 
 
-def _proves_unchanged(query: ManyQuery, page: _Page, again: Answer | None) -> bool:
+def _proves_unchanged(query: ManyQuery, first: Answer, again: Answer | None) -> bool:
     """Returns whether a second read of a page rules out a change in between."""
-    if again is None or again.result != page.answer.result:
+    if again is None or again.result != first.result:
         return False
-    return again.revision == page.answer.revision or (
+    return again.revision == first.revision or (
         query.has_revisions and None not in decode_series(again.result)
     )

@@ -37,14 +37,8 @@ def check_unchanged(view: View, args: list[Any], body: bytes) -> Result:
     if not UNCHANGED.permits(args, body):
         return BAD_ARGS
     since: int = args[0]
-    if not view.has_history_after(since):
+    if since != view.revision and _may_have_events(view, since, set(args[1:])):
         return CONDITION
-    keys = set(args[1:])
-    events = total_bytes = 0
-    for key, size in view.changes_after(since):
-        events, total_bytes = events + 1, total_bytes + size
-        if not key or key in keys or events > EVENTS_MAX or total_bytes > _EVENT_BYTES_MAX:
-            return CONDITION
     # An entry disappears when its session ends, but has its event only when the cleanup reaches it.
     if view.list_ended_sessions():
         meta, rows = entries.meta_of(view), view.view(entries.ENTRIES)
@@ -53,3 +47,14 @@ def check_unchanged(view: View, args: list[Any], body: bytes) -> Result:
             if row is not None and entries.is_void(view, row):
                 return CONDITION
     return OK
+
+
+def _may_have_events(view: View, since: int, keys: set[bytes]) -> bool:
+    if not view.has_history_after(since):
+        return True
+    events = total_bytes = 0
+    for key, size in view.changes_after(since):
+        events, total_bytes = events + 1, total_bytes + size
+        if not key or key in keys or events > EVENTS_MAX or total_bytes > _EVENT_BYTES_MAX:
+            return True
+    return False

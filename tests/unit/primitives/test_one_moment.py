@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 import pytest
+import trio
 
 from quorate import SEQUENTIAL, TooLarge, UpgradeNeeded
 from quorate.primitives.handles.moments import EACH_KEY
@@ -96,7 +97,10 @@ async def test_entries_whose_session_ends_between_two_pages_vanish_together() ->
     async def expire() -> None:
         theirs._port.session.expire()
 
-    reader.writes = [expire]
+    async def clean_up() -> None:
+        reader.group.settle()
+
+    reader.writes = [expire, trio.lowlevel.checkpoint, trio.lowlevel.checkpoint, clean_up]
     assert await ours.get_many(keys) == {}
 
 
