@@ -21,13 +21,14 @@ from quorate.primitives.handles.steps import ConditionFailed, NotApplied, Step, 
 from quorate.primitives.handles.watch import StreamEvent
 from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.host.requests import OPERATIONS
+from quorate.primitives.replicated.sorted_entries import Op as SortedOp
 from quorate.primitives.transactions.late_reads import (
     LateReads,
     confirm_absence,
     ready_answer,
     too_large_error,
 )
-from quorate.primitives.types.map.machine import MapMachine, QueryOp
+from quorate.primitives.types.map.machine import MapMachine, Op, QueryOp
 from quorate.primitives.types.sorted_map.machine import SortedMapMachine
 from quorate.primitives.wire.records import Answer, Type
 from quorate.primitives.wire.together import format_name, split_name
@@ -463,6 +464,26 @@ def start_methods(steps: list[RunningStep]) -> RunningStep | None:
         if running.branches is not None and (reading_step := start_methods(running.branches)) is not None:
             return reading_step
     return None
+
+
+def keep_polled_elements(steps: list[RunningStep]) -> None:
+    """Makes each ``poll`` an ordinary write if the transaction has other writes that stay after a
+    cancellation. Otherwise a cancelled transaction would give its element back, and keep the rest."""
+    for running in steps:
+        part = running.part
+        is_poll = part is not None and part.type == Type.QUEUE and part.kind == PartKind.GRANT
+        if part is not None and is_poll and any(_is_lasting_write(other) for other in steps):
+            running.part = part._replace(kind=PartKind.COMMAND)
+
+
+def _is_lasting_write(running: RunningStep) -> bool:
+    part = running.part
+    if part is None or part.kind == PartKind.QUERY or running.is_check:
+        return False
+    # A write that binds an entry to the session is a grant, but a withdrawal cannot undo it.
+    return part.kind == PartKind.COMMAND or (
+        part.type in (MapMachine.TYPE, SortedMapMachine.TYPE) and part.op not in (Op.LOCK, SortedOp.APPEND)
+    )
 
 
 def _common_key(steps: list[RunningStep]) -> bytes | None:

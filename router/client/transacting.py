@@ -122,7 +122,7 @@ class Transacting:
         value cannot be decoded. That error is not raised, but returned as the step's result.
 
         A transaction that is cancelled may have taken effect, like any write. The client then gives back the
-        locks, permits, tasks and elements that it took.
+        locks, permits and tasks that it took. It gives back polled elements only if it has no other writes.
 
         The arguments may have up to 1.5 MiB, and so may the results. All steps together write at most 10,000
         rows, and a step such as ``put_many`` takes at most as many items as fit in one command.
