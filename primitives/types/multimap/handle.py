@@ -8,9 +8,9 @@ from typing import Any, Final, Generic
 
 from typing_extensions import TypeForm
 
-from quorate.primitives.errors import Code
+from quorate.primitives.errors import Code, TooLarge
 from quorate.primitives.handles.forms import SoughtValue
-from quorate.primitives.handles.gathering import call_outside_transaction, check_fits_in_step
+from quorate.primitives.handles.gathering import call_outside_transaction
 from quorate.primitives.handles.handle import (
     LINEARIZABLE,
     ClientPort,
@@ -24,7 +24,6 @@ from quorate.primitives.handles.many import (
     QuerySource,
     call_all_partitions,
     check_collection,
-    count_fitting,
     encode_all,
     query_all,
     send_many,
@@ -49,7 +48,7 @@ from quorate.primitives.wire.codec import Key, encode_key, read_key
 from quorate.primitives.wire.limits import PAGE_ROWS_MAX, PUT_MANY_MAX, VALUE_BYTES_MAX
 from quorate.primitives.wire.pages import decode_page
 from quorate.primitives.wire.position import Position
-from quorate.primitives.wire.records import U32, U64, Answer
+from quorate.primitives.wire.records import U32, U64
 
 COMPARED_MAX: Final = 100
 """The limit on how many stored values a put compares with its own value, to find a duplicate in another
@@ -135,15 +134,15 @@ class Multimap(WatchedHandle, Generic[V]):
     In Python, a multimap with ``type=`` normalizes equal values to one form: for example, ``Decimal("1.5")``
     for ``Decimal("1.50")``, 0.0 for -0.0, and UTC for other time zones. An older class or another language
     may have stored another form. So if ``contains`` or ``remove`` does not find the normalized form, it reads
-    all values of the key. For the same reason, ``put`` first reads the key's oldest 100 values.
+    all values of the key. As a step of a transaction, ``contains`` always does. For the same reason, ``put``
+    first reads the key's oldest 100 values.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
     write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
     level of a read; the default is the handle's.
 
     A key can still get two equal values: if the one in another form is not among its oldest 100, or if
-    both are put at once. Rewrite such a key with :meth:`replace_values`. As a step of a transaction across
-    groups, ``contains`` can miss a value that has just been put in another form, so use ``get`` there.
+    both are put at once. Rewrite such a key with :meth:`replace_values`.
 
     <!-- runnable -->
     ```python
@@ -220,16 +219,12 @@ class Multimap(WatchedHandle, Generic[V]):
         )
         if not self._has_other_encodings(sought):
             return await self._contains(encoded_key, sought.encoded, level)
-
-        async def find() -> bytes | None:
-            if await self._contains(encoded_key, sought.encoded, level):
-                return sought.encoded
-            return await self._find_stored_encoding(encoded_key, sought, level)
-
-        if self._port.gathering.step is None:
-            return await find() is not None
-        stored_form = await call_outside_transaction(self._port, find)
-        return await self._contains(encoded_key, stored_form or sought.encoded, level)
+        # A step has one moment to look at all forms, so it cannot try the usual one first.
+        if (step := self._port.gathering.step) is not None:
+            step.depend_on(partial(_is_event_for_key, encoded_key))
+        elif await self._contains(encoded_key, sought.encoded, level):
+            return True
+        return await self._find_stored_encoding(encoded_key, sought, level) is not None
 
     def _has_other_encodings(self, sought: SoughtValue) -> bool:
         """Whether an equal value could be stored in another encoding. Never true without ``type=``: then only
@@ -309,12 +304,9 @@ class Multimap(WatchedHandle, Generic[V]):
             raise TypeError("put_many takes pairs of a key and a value, not a dict: pass its items()")
         pairs = await encode_all(self._port, lambda item: _encode_pair(self._codec, item), items)
         keys, values = [key for key, _ in pairs], await self._choose_encodings(pairs)
-        answers = await self._put_all(keys, values)
-        return sum([int(U32.unpack(answer.result)[0]) for answer in answers])
-
-    async def _put_all(self, keys: list[bytes], values: list[bytes]) -> list[Answer]:
         put = partial(self._port.command, self._ref, Op.PUT)
-        return await send_many(self._port, self._ref, put, keys, values)
+        answers = await send_many(self._port, self._ref, put, keys, values)
+        return sum([int(U32.unpack(answer.result)[0]) for answer in answers])
 
     async def remove(self, key: Key, value: V) -> bool:
         """Removes ``value`` from ``key``. Returns False if the key did not have it."""
@@ -335,23 +327,22 @@ class Multimap(WatchedHandle, Generic[V]):
         """Replaces all values of ``key`` with ``values``. Returns the number of values that the key had
         before.
 
-        The replacement is atomic for up to 160 values and 1 MiB. Further values are added in batches, as by
-        :meth:`put_many`. If the call fails, some of those values may be missing."""
+        The replacement is atomic. Raises TooLarge for over 160 values or 1 MiB, and then changes nothing."""
         values = check_collection(values, "replace_values", "values")
         encoded_key, encoded = (
             encode_key(key),
             await encode_all(self._port, self._codec.encode_normal, values),
         )
-        end = min(PUT_MANY_MAX, len(encoded))
-        end = count_fitting([len(value) for value in encoded[:end]], VALUE_BYTES_MAX)
-        check_fits_in_step(self._port, end, len(encoded))
-        args = [encoded_key, *(len(value) for value in encoded[:end])]
+        sizes = [len(value) for value in encoded]
+        if len(sizes) > PUT_MANY_MAX or sum(sizes) > VALUE_BYTES_MAX:
+            raise TooLarge(
+                f"replace_values got {len(sizes):,} values of {sum(sizes):,} bytes; at most {PUT_MANY_MAX} "
+                f"values and {VALUE_BYTES_MAX:,} bytes are allowed: add the others with put_many"
+            )
         await wait_for_turn(self._port, self._ref)
         answer = await self._port.command(
-            self._ref, Op.REPLACE, args, b"".join(encoded[:end]), key=encoded_key
+            self._ref, Op.REPLACE, [encoded_key, *sizes], b"".join(encoded), key=encoded_key
         )
-        rest = encoded[end:]
-        await self._put_all([encoded_key] * len(rest), rest)
         return int(U64.unpack(answer.result)[0])
 
     async def size(self, *, read: ReadLevel | None = None) -> int:

@@ -23,6 +23,7 @@ from quorate.primitives.types.multimap.machine import (
 )
 from quorate.primitives.types.work_queue.handle import WorkQueue
 from quorate.primitives.wire.codec import encode_key
+from quorate.primitives.wire.limits import PUT_MANY_MAX
 from tests.helpers.local_group import Group, OnePrimitive, Session, create
 from tests.helpers.local_port import LocalPort
 
@@ -125,8 +126,11 @@ async def test_a_key_with_very_many_values_is_emptied_at_once_and_used_again(por
     assert await of.remove_all("big") == count
     assert await of.put("big", 5), "while the rows of the former values are still there"
     assert await everything(of) == {"big": [5], "bigger": [0]}
-    assert await of.replace_values("big", range(count)) == 1
-    assert await of.remove_all("big") == count
+    for too_many in (range(PUT_MANY_MAX + 1), [bytes(600_000), bytes(600_001)]):
+        with pytest.raises(TooLarge, match="add the others with put_many"):
+            await of.replace_values("big", too_many)
+    assert await of.replace_values("big", range(PUT_MANY_MAX)) == 1
+    assert await of.remove_all("big") == PUT_MANY_MAX
     port.group.settle()
     assert await everything(of) == {"bigger": [0]}
 

@@ -98,6 +98,11 @@ async def test_a_transaction_with_several_old_values_takes_effect_once(shop: Tog
     assert await shop.transact(step(sold.add, 5), *changes) == (5, *[True] * 12)
 
 
+async def test_a_step_finds_a_multimaps_value_that_has_just_been_put_in_another_form(shop: Together) -> None:
+    plain, typed = shop.multimap("m"), shop.multimap("m", type=Offer)
+    assert await shop.transact(step(plain.put, "k", OLDER), step(typed.contains, "k", OFFER)) == (True, True)
+
+
 async def test_a_step_compares_with_what_earlier_steps_wrote(shop: Together) -> None:
     await shop.map("m").put("k", OLDER)
     offers = shop.map("m", type=Offer)
