@@ -37,6 +37,7 @@ INTERPRETED = {
     "quorate/primitives/handles/copies.py": "users pass it values of any type",
     "quorate/primitives/handles/steps.py": "the command line derives from its class",
     "quorate/primitives/wire/typed_codec.py": "it inspects users' classes, and msgspec does the work",
+    "quorate/primitives/wire/unknown_fields.py": "it inspects users' classes",
     "quorate/primitives/wire/plain_codec.py": "an interpreted class derives from its class",
     "quorate/primitives/handles/values.py": "it is for type checkers",
     "quorate/primitives/types/kv/handle_entry.py": "mypyc cannot build a generic dataclass",

@@ -16,6 +16,7 @@ from typing import Any, Final
 from quorate.primitives.errors import Code
 from quorate.primitives.handles.gathering import Request
 from quorate.primitives.handles.handle import ClientPort
+from quorate.primitives.handles.updates import keep_fields
 from quorate.primitives.wire.plain_codec import Codec
 from quorate.primitives.wire.records import Answer
 
@@ -44,6 +45,12 @@ class SoughtValue:
         if self._matches is None:
             self._matches = self._codec.make_matcher(self.encoded)
         return self._matches(stored)
+
+    def update(self, form: bytes, new: bytes) -> bytes:
+        """Returns the encoded value ``new``, with the unknown fields of the stored ``form`` of this value."""
+        if form == self.encoded or not self._codec.may_drop_fields(self._value):
+            return new
+        return self._codec.encode(keep_fields(self._codec, form, self._codec.read(new)))
 
     async def command(
         self,

@@ -108,7 +108,7 @@ class Entry:
     """Tracks what one run of an ``atomically`` function has read from an entry and written to it. The entry
     is a key of a map, a value or a counter."""
 
-    __slots__ = ("body", "handle", "has_step", "key", "place", "revision", "write")
+    __slots__ = ("body", "handle", "has_step", "key", "place", "revision", "was_read", "write")
 
     def __init__(self, handle: Any, key: tuple[Any, ...], place: Place, has_step: bool) -> None:
         self.handle: Final = handle
@@ -124,6 +124,8 @@ class Entry:
         self.write: Write | None = None
         """The last pending write of this entry. None if the entry has no pending write, or if a later
         ``tx.step`` may have changed the entry."""
+        self.was_read = False
+        """Whether the function has seen the entry, or its own write of it."""
         self.has_step = has_step
         """Whether a step added with ``tx.step`` may have changed this entry."""
 
@@ -202,14 +204,21 @@ class Write:
         self.value: Any = None
         self.options: dict[str, Any] = {}
 
+    @property
+    def checks_entry(self) -> bool:
+        """Whether the write's step can check the entry's revision. A conditional write keeps the lifetime
+        unless it names another, so it cannot stand for a plain put without options."""
+        return self.is_first and (self.body is None or not self.entry.revision or any(self.options.values()))
+
     def as_step(self) -> Step[Any]:
-        revision = self.entry.revision if self.is_first else None
+        revision = self.entry.revision if self.checks_entry else None
         handle, key, is_map = self.handle, self.entry.key, isinstance(self.handle, Map)
         if self.body is None:
             method = handle.check if not revision else handle.remove if is_map else handle.unset
             return Step(handle, method, key, {"revision": revision})
+        options = self.options if is_map else {"ttl": self.options.get("ttl")}
         if revision is None:
-            return Step(handle, handle.put if is_map else handle.set, (*key, self.value), self.options)
+            return Step(handle, handle.put if is_map else handle.set, (*key, self.value), options)
         if is_map and not revision:
-            return Step(handle, handle.put_if_absent, (*key, self.value), self.options)
-        return Step(handle, handle.replace, (*key, self.value), {"revision": revision, **self.options})
+            return Step(handle, handle.put_if_absent, (*key, self.value), options)
+        return Step(handle, handle.replace, (*key, self.value), {"revision": revision, **options})

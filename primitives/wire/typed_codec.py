@@ -102,6 +102,12 @@ _NORMAL_FORM: Final = _Form(is_normal=True, is_sorted=False)
 _COMPARISON_FORM: Final = _Form(is_normal=True, is_sorted=True)
 
 
+class Encoded(NamedTuple):
+    """A value that the codec writes as it is, because it has fields that the type does not declare."""
+
+    data: bytes
+
+
 class TypedCodec(Codec):
     """Encodes, decodes and compares the values of one type."""
 
@@ -122,6 +128,8 @@ class TypedCodec(Codec):
         self.read = self._read
 
     def _encode(self, value: Any, normal: bool = False) -> bytes:
+        if type(value) is Encoded:
+            return value.data
         try:
             return self._encode_and_verify(value, normal)
         except TypeError:
@@ -181,6 +189,12 @@ class TypedCodec(Codec):
         """Returns whether an equal value may have a different encoding. That is true of most values: another
         program may omit a field that has a default, or may not sort a set."""
         return type(value) not in _SCALARS or type(self._read(self._encode(value))) not in _SCALARS
+
+    def may_drop_fields(self, value: Any) -> bool:
+        """Returns whether ``value`` has parts, and is not encoded yet."""
+        return type(value) is not Encoded and (
+            isinstance(value, Mapping | list | tuple | set | frozenset) or fields_of(value) is not None
+        )
 
     def make_matcher(self, encoded: bytes) -> Callable[[bytes], bool]:
         """Returns a predicate that tests whether stored bytes decode to the same value as ``encoded``. It

@@ -294,7 +294,7 @@ class Transaction:
         *,
         ttl: Duration | None = None,
         session: bool = False,
-        keep_lifetime: bool = False,
+        keep_lifetime: bool | None = None,
     ) -> None: ...
     @overload
     def put(self, handle: ValueOf[V], value: V, /, *, ttl: Duration | None = None) -> None: ...

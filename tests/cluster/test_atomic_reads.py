@@ -131,6 +131,24 @@ async def test_a_range_has_at_most_1000_entries_in_any_number_of_pages(client, p
         await client.atomically(lambda tx: tx.range(entries, 0))
 
 
+@pytest.mark.parametrize("ending", ["writes", "returns", "raises"])
+async def test_no_decision_rests_on_a_range_that_was_too_large(client, ending):
+    seats, status = client.sorted_map("seats"), client.value("status")
+    await seats.put_many(dict.fromkeys(range(1001), 0))
+
+    async def decide(tx):
+        with pytest.raises(quorate.TooLarge):
+            await tx.range(seats)
+        if ending == "raises":
+            raise ValueError("sold out")
+        if ending == "writes":
+            tx.put(status, "sold out")
+
+    with pytest.raises(quorate.TooLarge, match="over 1,000 entries"):
+        await client.atomically(decide)
+    assert await status.get() is None
+
+
 async def test_full_ranges_of_one_slot_share_no_limit(client):
     entries = client.sorted_map("entries")
     await entries.put_many(dict.fromkeys(range(6000), 0))

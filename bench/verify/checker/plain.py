@@ -118,7 +118,7 @@ def execute_on_map(entries: dict[str, _Entry], call: Call) -> Any:
         case "compare_and_set", [_, old, new]:
             if current is None or current.value != freeze(old):
                 return False
-            entries[key] = _Entry(freeze(new))
+            entries[key] = _Entry(freeze(new), current.expires)
             return True
         case "increment" | "add_once", _:
             return _increment(entries, key, call)

@@ -11,6 +11,7 @@ from quorate.primitives.handles.forms import SoughtValue
 from quorate.primitives.handles.gathering import refuse_in_transaction
 from quorate.primitives.handles.handle import LINEARIZABLE, ReadLevel, check_revision
 from quorate.primitives.handles.marks import READ, WRITE, single_request
+from quorate.primitives.handles.updates import keep_fields, prepare_update
 from quorate.primitives.handles.values import PLAIN, Codec, D, V
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
 from quorate.primitives.handles.watching import PinnedHandle, Watch
@@ -53,7 +54,9 @@ class Value(PinnedHandle[V]):
 
     ``ttl`` is a time to live in seconds, above 0. It is measured on the cluster's replicated clock. A value
     never expires early, but may stay visible a little longer. That clock stands still while the cluster is
-    down. Setting the value again without ``ttl`` makes it permanent.
+    down. Without ``ttl``, :meth:`set` and :meth:`get_and_set` make the value permanent, while
+    :meth:`replace`, :meth:`compare_and_set` and :meth:`compute` keep its expiry. In Python, with ``type=``,
+    these three also keep the stored fields that your class does not declare.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
     write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
@@ -150,8 +153,11 @@ class Value(PinnedHandle[V]):
     async def replace(self, value: V, *, revision: int, ttl: Duration | None = None) -> bool:
         """Sets the value if it still has ``revision``, where 0 means that it is unset. Returns whether it
         did."""
-        answer = await self._set(value, ttl, Flag.IF_REVISION, check_revision(revision))
-        return answer.code == Code.OK
+        value = await prepare_update(self, value, check_revision(revision), self._fetch_row)
+        return (await self._set(value, ttl, Flag.IF_REVISION, revision)).code == Code.OK
+
+    async def _fetch_row(self) -> Answer | None:
+        return await self._port.query(self._ref, QueryOp.GET, [], read=LINEARIZABLE)
 
     async def _set(self, value: V, ttl: Duration | None, flags: int, revision: int = 0) -> Answer:
         args = [] if ttl is None and not flags else [to_ttl_ms(ttl), flags, revision]
@@ -172,15 +178,13 @@ class Value(PinnedHandle[V]):
         ttl_ms = to_ttl_ms(ttl)
         return await sought.command(
             self._port,
-            lambda form: ([ttl_ms, len(form), old is None], form + body),
+            lambda form: ([ttl_ms, len(form), old is None], form + sought.update(form, body)),
             partial(self._port.command, self._ref, Op.COMPARE_AND_SET),
             partial(self._fetch_matching_bytes, sought),
         )
 
     async def _fetch_matching_bytes(self, sought: SoughtValue) -> bytes | None:
-        return find_matching_bytes(
-            sought, await self._port.query(self._ref, QueryOp.GET, [], read=LINEARIZABLE)
-        )
+        return find_matching_bytes(sought, await self._fetch_row())
 
     @overload
     async def compute(
@@ -207,9 +211,14 @@ class Value(PinnedHandle[V]):
         Unreadable as :meth:`get` does."""
         refuse_in_transaction(self._port, "it reads and then writes: read first, and use replace()")
         while True:
-            entry = await self.entry(read=LINEARIZABLE)
-            new_value = function(default if entry is None else self._check_readable(entry.value))
-            if await self.replace(new_value, revision=0 if entry is None else entry.revision, ttl=ttl):
+            answer, revision = await self._fetch_row(), 0
+            if answer is None or answer.code != Code.OK:
+                new_value = written = function(default)
+            else:
+                entry = _decode_entry(self._codec, answer.result)
+                new_value, revision = function(self._check_readable(entry.value)), entry.revision
+                written = keep_fields(self._codec, answer.result[entries.HEADER.size :], new_value)
+            if await self.replace(written, revision=revision, ttl=ttl):
                 return new_value
 
     @single_request(WRITE)

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from quorate.primitives.errors import Code
+from quorate.primitives.levels import LEVEL_OF_KEPT_EXPIRIES
 from quorate.primitives.replicated import entries, transfer
 from quorate.primitives.replicated.arguments import (
     BAD_ARGS,
@@ -70,6 +71,14 @@ def _is_condition_unmet(row: bytes | None, flags: int, expected_revision: int) -
     return flags & Flag.IF_REVISION != 0 and not entries.has_revision(row, expected_revision)
 
 
+def _update(ctx: Context, meta: bytes, row: bytes | None, value: bytes, ttl_ms: int) -> None:
+    """Writes a value whose condition holds. Without a time to live, it keeps its expiry."""
+    if row is not None and not ttl_ms and ctx.level >= LEVEL_OF_KEPT_EXPIRIES:
+        entries.rewrite(ctx, meta[:8], row, value)
+    else:
+        write(ctx, meta[:8], meta, row, value, ttl_ms)
+
+
 def _set(ctx: Context, args: list[Any], body: bytes) -> Result:
     ttl_ms, flags, expected_revision = args or (0, 0, 0)
     if not (
@@ -88,7 +97,10 @@ def _set(ctx: Context, args: list[Any], body: bytes) -> Result:
     previous_entry = b"" if row is None or not flags & Flag.PREVIOUS else encode_entry(ctx, row)
     if _is_condition_unmet(row, flags, expected_revision):
         return Code.CONDITION, previous_entry
-    write(ctx, row_key, meta, row, body, ttl_ms)
+    if flags & Flag.IF_REVISION:
+        _update(ctx, meta, row, body, ttl_ms)
+    else:
+        write(ctx, row_key, meta, row, body, ttl_ms)
     return Code.OK, previous_entry
 
 
@@ -105,7 +117,7 @@ def _compare_and_set(ctx: Context, args: list[Any], body: bytes) -> Result:
     row = ctx.table(ENTRIES).get(row_key)
     if not or_unset if row is None else value_of(ctx, row) != body[:length]:
         return CONDITION
-    write(ctx, row_key, meta, row, body[length:], ttl_ms)
+    _update(ctx, meta, row, body[length:], ttl_ms)
     return OK
 
 
@@ -185,6 +197,8 @@ class ValueMachine(Machine):
         doc="""
         Flags: 1 only if the value has the given `revision` (0: only if it is not set), 2 answer the previous
         entry.
+
+        From feature level 17, COMPARE_AND_SET and SET with flag 1 keep the value's expiry if `ttl` is 0.
 
         **Events** have no key.
         """,

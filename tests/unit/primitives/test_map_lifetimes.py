@@ -28,6 +28,7 @@ WRITES: dict[str, tuple[Any, ...]] = {
     "increment": ("k",),
     "add_once": ("k", "member"),
 }
+UPDATES = ("replace", "compare_and_set", "compute")
 BEFORE: dict[str, Any] = {"permanent": {}, "short": {"ttl": 1}, "theirs": {"session": True}, "missing": None}
 GIVEN: dict[str, Any] = {"permanent": {}, "long": {"ttl": 5}, "ours": {"session": True}}
 
@@ -60,14 +61,17 @@ async def lifetime_of(entries: Map, ours: LocalPort, theirs: LocalPort) -> str:
     ("name", "is_step"), [one for one in product(WRITES, (False, True)) if one != ("compute", True)]
 )
 async def test_a_write_sets_or_keeps_the_lifetime(kind: str, name: str, is_step: bool) -> None:
-    for before, given, keep in product(BEFORE, GIVEN, (False, True)):
+    for before, given, keep in product(BEFORE, GIVEN, (None, False, True)):
         exists = before != "missing"
         if name in (["put_if_absent"] if exists else ["replace", "compare_and_set"]):
             continue
         group = Group()
         ours, theirs = LocalPort(group), LocalPort(group)
         shop, other = (Together(Openers("", port), "shop") for port in (ours, theirs))
-        entries, options = getattr(shop, kind)("m"), GIVEN[given] | {"keep_lifetime": keep}
+        entries, options = (
+            getattr(shop, kind)("m"),
+            GIVEN[given] | ({} if keep is None else {"keep_lifetime": keep}),
+        )
         if exists:
             revision = await getattr(other, kind)("m").put("k", 1, **BEFORE[before])
             options |= {"revision": revision} if name == "replace" else {}
@@ -75,7 +79,8 @@ async def test_a_write_sets_or_keeps_the_lifetime(kind: str, name: str, is_step:
         await (shop.transact(step(method, *args, **options)) if is_step else method(*args, **options))
         assert not exists or await entries.get("k") == 2
         assert ours.lease(entries._ref).holds == (given == "ours")
-        keeps = keep or (name in ("increment", "add_once") and given == "permanent")
+        is_update = name in ("increment", "add_once") or (name in UPDATES and keep is None)
+        keeps = keep or (is_update and given == "permanent")
         expected = before if exists and keeps else given
         assert await lifetime_of(entries, ours, theirs) == expected, (before, given, keep)
 

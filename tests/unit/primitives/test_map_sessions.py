@@ -213,7 +213,9 @@ async def test_the_lease_is_kept_as_long_as_entries_need_it(pair: Pair) -> None:
     assert lease.holds == 2
     assert await pair.map.remove("a")
     assert lease.holds == 1
-    assert await pair.map.compare_and_set("b", 1, 2)
+    assert await pair.map.compare_and_set("b", 1, 1)
+    assert lease.holds == 1
+    assert await pair.map.compare_and_set("b", 1, 2, keep_lifetime=False)
     assert lease.holds == 0
     await pair.map.put("b", 2, session=True)
     await pair.map.put("b", 2)

@@ -10,6 +10,7 @@ from quorate.primitives.handles.lasting import is_transient
 from quorate.primitives.types.counter.machine import Op as CounterOp
 from quorate.primitives.types.election.machine import ElectionMachine
 from quorate.primitives.types.lock.machine import Op as LockOp
+from quorate.primitives.types.map.machine import Flag as MapFlag
 from quorate.primitives.types.map.machine import Op as MapOp
 from quorate.primitives.wire.codec import encode_key, encode_value
 from quorate.primitives.wire.records import Kind, SessionOp, Type, decode_command, encode_answer
@@ -148,6 +149,18 @@ def test_a_denial_says_if_its_call_may_have_taken_effect(code: int, is_deferred:
     call = driver.command(spread_map("m"), MapOp.PUT, [key], encode_value(2), key=key, deferred=is_deferred)
     driver.run(lambda: call.done)
     assert isinstance(call.error, PermissionDenied) and isinstance(call.error, OutcomeUnknown)
+
+
+@pytest.mark.parametrize("code", [Code.DENIED, Code.QUOTA])
+def test_a_refused_retry_of_a_count_for_the_session_has_an_unknown_outcome(code: int) -> None:
+    cluster = ModelCluster()
+    driver, key = Driver(cluster, addresses=ALL), encode_key("k")
+    driver.wait(driver.command(spread_map("m"), MapOp.PUT, [key], encode_value(1), key=key))
+    refuse_retry(cluster, "lost_after", code)
+    args = [key, 1, True, 0, MapFlag.SESSION]
+    call = driver.command(spread_map("m"), MapOp.INCREMENT_FOR, args, key=key, deferred=True)
+    driver.run(lambda: call.done)
+    assert isinstance(call.error, OutcomeUnknown)
 
 
 def test_every_port_says_that_a_late_denial_is_ambiguous() -> None:

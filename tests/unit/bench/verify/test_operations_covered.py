@@ -43,6 +43,10 @@ EXEMPT: Final = {
         f"{name} UNCHANGED": "only a `get_many` of several pages sends it; `bank` judges that by its books"
         for name in ("map", "sorted_map", "counter_map")
     },
+    **{
+        f"{name} COMPARE_AND_SET": "only keep_lifetime=False sends it; COMPARE_AND_SET_FOR runs the same code"
+        for name in ("map", "sorted_map")
+    },
     "work_queue SUBMIT_KEYED": "histories record no keys of tasks; test_work_queue_keys.py has a model",
     "group PUT_BACK": "only the gRPC API sends it, after a takeover; test_moved_sessions.py checks it",
     "lock FORFEIT": "only the gRPC API sends it, for a lost grant; test_moved_sessions.py checks it",
