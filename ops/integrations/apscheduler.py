@@ -283,8 +283,10 @@ class JobStore(BaseJobStore):
             else:
                 self._logger.info("The run of job %r at %s is already taken", job.id, job.next_run_time)
         record.update(last=last_claimed, claim=stored.get("claim"))
-        ttl = _ttl(record)
-        return self._jobs.replace(job.id, record, revision=entry.revision, ttl=ttl, timeout=self._timeout)
+        ttl = _ttl(record)  # A job must not inherit the expiry of a finished job's entry.
+        return self._jobs.replace(
+            job.id, record, revision=entry.revision, ttl=ttl, keep_lifetime=False, timeout=self._timeout
+        )
 
     def _record(self, job: Any, **changes: Any) -> dict[str, Any]:
         """Builds the map value for a job. ``changes`` override attributes of the job in the stored copy."""
@@ -440,7 +442,13 @@ class JobStore(BaseJobStore):
             stored = _fields(entry)
             if stored == claim.after:
                 retry_in_background(
-                    client, finish, jobs.replace, job_id, claim.before.value, revision=entry.revision
+                    client,
+                    finish,
+                    jobs.replace,
+                    job_id,
+                    claim.before.value,
+                    revision=entry.revision,
+                    keep_lifetime=False,
                 )
                 return
             if stored.get("claim") == claim.after["claim"]:
@@ -547,7 +555,12 @@ class JobStore(BaseJobStore):
             revision, ttl = claim.before.revision, _ttl(claim.after)
             try:
                 call = self._client.submit(
-                    self._jobs.replace, claim.job.id, claim.after, revision=revision, ttl=ttl
+                    self._jobs.replace,
+                    claim.job.id,
+                    claim.after,
+                    revision=revision,
+                    ttl=ttl,
+                    keep_lifetime=False,
                 )
             except Exception as error:  # The client's thread may be the caller, so let the loop report it.
                 claim.call.set_exception(error)

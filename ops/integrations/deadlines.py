@@ -25,6 +25,7 @@ from typing import Any, Final
 
 from quorate.ops.integrations.clients import call_each, time_to_live
 from quorate.ops.integrations.parts import WHOLE_BYTES_MAX, LargeMap, is_reference
+from quorate.primitives.handles.moments import EACH_KEY
 from quorate.primitives.types.map.handle import Entry
 
 CONCURRENT_CALLS: Final = 200
@@ -89,7 +90,7 @@ def _read_notes(large: LargeMap, values: Mapping[Any, Any], timeout: float) -> d
     keys_by_note_key: dict[Any, Any] = {
         _note_key(key): key for key, value in values.items() if not _is_stamped(value)
     }
-    notes = large.map.get_many(keys_by_note_key, timeout=timeout) if keys_by_note_key else {}
+    notes = large.map.get_many(keys_by_note_key, read=EACH_KEY, timeout=timeout) if keys_by_note_key else {}
     return {keys_by_note_key[key]: one for key, one in notes.items()}
 
 
@@ -133,7 +134,9 @@ def renew(large: LargeMap, key: Any, ttl: float | None, *, timeout: float) -> bo
                 break
         else:
             stored = add_stamp(stored[: -_STAMP.size] if _is_stamped(stored) else stored, ttl)
-            if not large.map.replace(key, stored, revision=entry.revision, ttl=ttl, timeout=timeout):
+            if not large.map.replace(
+                key, stored, revision=entry.revision, ttl=ttl, keep_lifetime=False, timeout=timeout
+            ):
                 continue
         write_deadline_notes(large, {key: stored}, ttl, timeout=timeout)
         return True

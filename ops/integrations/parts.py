@@ -34,6 +34,7 @@ from uuid import uuid4
 from quorate.ops.integrations import chores
 from quorate.ops.integrations.clients import call_each
 from quorate.primitives.errors import PermissionDenied, TooLarge, Unavailable
+from quorate.primitives.handles.moments import EACH_KEY
 from quorate.primitives.handles.steps import NotApplied, step
 from quorate.primitives.wire.limits import VALUE_BYTES_MAX
 from quorate.router.blocking.handles_generated import Client
@@ -278,7 +279,7 @@ class LargeMap:
 
     def get_many(self, keys: Collection[Any], *, timeout: float | None) -> dict[Any, Any]:
         """Returns the values by key. Missing keys are left out."""
-        return self.resolve_all(self.map.get_many(keys, timeout=timeout), timeout=timeout)
+        return self.resolve_all(self.map.get_many(keys, read=EACH_KEY, timeout=timeout), timeout=timeout)
 
     def resolve_all(self, found: dict[Any, Any], *, timeout: float | None) -> dict[Any, Any]:
         """Returns the full value for each raw value in ``found``, reading the parts of those that are

@@ -38,6 +38,10 @@ class Codec:
         except TypeError:
             return has_key_order(as_builtins(value))
 
+    def may_drop_fields(self, value: Any) -> bool:
+        """Returns whether ``value`` may lack fields of the stored value that it updates."""
+        return False
+
     def canonicalize(self, data: bytes) -> bytes:
         """Returns the canonical bytes of an encoded value, which are the same for all encodings of equal
         values."""

@@ -299,6 +299,7 @@ async def test_handles_of_one_primitive_share_reads_and_writes(shop):
 async def test_two_writes_of_an_entry_end_like_plain_calls(shop):
     entries = shop.map("entries")
     writes = [None, {}, {"ttl": 2000}, {"keep_lifetime": True}, {"ttl": 3000, "keep_lifetime": True}]
+    writes.append({"keep_lifetime": False})
 
     async def state(key):
         ttl = await entries.ttl(key)
@@ -314,7 +315,10 @@ async def test_two_writes_of_an_entry_end_like_plain_calls(shop):
         for key in ("tx", "plain"):
             await (entries.put(key, "old", ttl=1000) if exists else entries.remove(key))
         for at, options in enumerate(pair):
-            await (entries.remove("plain") if options is None else entries.put("plain", at, **options))
+            update = {"keep_lifetime": reads and options == {}}
+            await (
+                entries.remove("plain") if options is None else entries.put("plain", at, **update | options)
+            )
         await shop.atomically(partial(function, reads, pair))
         assert await state("tx") == await state("plain"), (exists, reads, pair)
 
@@ -331,7 +335,7 @@ async def test_puts_and_steps_of_an_entry_keep_their_order(shop):
         return await tx.get_many(entries, ["b", "c"])
 
     assert await shop.atomically(function) == {"b": 10}
-    assert await entries.get_many("ab") == {"a": 11, "b": 10}
+    assert await entries.get_many(["a", "b"]) == {"a": 11, "b": 10}
 
 
 async def test_each_key_takes_one_of_the_64_steps(shop):
@@ -465,3 +469,21 @@ def test_the_blocking_client_refuses_a_function_that_it_cannot_run(threaded):
         threaded.atomically(lambda tx: (yield))
     with pytest.raises(TypeError, match="call it directly"):
         threaded.submit(threaded.atomically, print)
+
+
+@pytest.mark.parametrize("call", ["compute", "replace", "compare_and_set", "atomically"])
+@pytest.mark.parametrize(("kind", "key"), [("map", ("k",)), ("value", ())])
+def test_a_threads_update_keeps_fields_and_expiry(threaded, kind, key, call):
+    plain, typed = getattr(threaded, kind)("it"), getattr(threaded, kind)("it", type=Account)
+    revision = (plain.put if key else plain.set)(*key, {"cents": 1, "is_frozen": True}, ttl=3600)
+    expires = plain.entry(*key).expires
+    {
+        "compute": lambda: typed.compute(*key, lambda account: Account(account.cents + 1)),
+        "replace": lambda: typed.replace(*key, Account(2), revision=revision),
+        "compare_and_set": lambda: typed.compare_and_set(*key, Account(1), Account(2)),
+        "atomically": lambda: threaded.atomically(
+            lambda tx: tx.put(typed, *key, Account(tx.get(typed, *key).cents + 1))
+        ),
+    }[call]()
+    entry = plain.entry(*key)
+    assert (entry.value, entry.expires) == ({"cents": 2, "is_frozen": True}, expires)

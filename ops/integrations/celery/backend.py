@@ -336,7 +336,7 @@ class Backend(BaseKeyValueStoreBackend):
         is the caller's guess at the current value; a correct guess saves a read."""
         call, entries = self._insist, large.map
         if previous is not None:
-            is_stored = call(entries.compare_and_set, key, previous, value, ttl=ttl)
+            is_stored = call(entries.compare_and_set, key, previous, value, ttl=ttl, keep_lifetime=False)
         else:
             is_stored = call(entries.put_if_absent, key, value, ttl=ttl)
         while not is_stored:
@@ -347,7 +347,9 @@ class Backend(BaseKeyValueStoreBackend):
             payload = call(large.resolve, key, entry.value)
             if payload is not None and self.decode(payload)["status"] == states.SUCCESS:
                 return False
-            is_stored = call(entries.replace, key, value, revision=entry.revision, ttl=ttl)
+            is_stored = call(
+                entries.replace, key, value, revision=entry.revision, ttl=ttl, keep_lifetime=False
+            )
             if is_stored and entry.value != value:
                 call(large.parts.discard, entry.value)
         return True

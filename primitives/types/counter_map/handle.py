@@ -22,11 +22,10 @@ from quorate.primitives.handles.many import (
     call_key_partitions,
     check_collection,
     count_fitting_keys,
-    fetch_many,
-    fetch_previous_values,
     query_all,
 )
 from quorate.primitives.handles.marks import READ, WRITE, single_request
+from quorate.primitives.handles.moments import ManyQuery, read_many
 from quorate.primitives.handles.watch import EventShape
 from quorate.primitives.handles.watching import KeyedHandle
 from quorate.primitives.public import publish
@@ -35,6 +34,8 @@ from quorate.primitives.types.counter_map.machine import MANY_MAX, NUMBER, Count
 from quorate.primitives.wire.codec import Key, encode_key, read_key, read_value
 from quorate.primitives.wire.limits import INT_MIN
 from quorate.primitives.wire.records import U32, U64
+
+_GET_MANY = ManyQuery(QueryOp.GET_MANY, lambda value: NUMBER.pack(read_value(value)), has_revisions=False)
 
 
 def _decode_row(key: bytes, row: bytes) -> tuple[Any, int]:
@@ -123,13 +124,11 @@ class CounterMap(KeyedHandle):
         return None if answer is None or answer.code != Code.OK else int(NUMBER.unpack(answer.result)[0])
 
     async def get_many(self, keys: Iterable[Key], *, read: ReadLevel | None = None) -> dict[Key, int]:
-        """Returns the numbers of those ``keys`` that have entries. Each page of up to 1,000 keys of one
-        partition is read atomically."""
+        """Returns the numbers of those ``keys`` that have entries. A linearizable read shows all keys at one
+        moment, as :meth:`Map.get_many` does."""
         unique_keys = list(dict.fromkeys(check_collection(keys, "get_many", "keys")))
         encoded_keys = [encode_key(name) for name in unique_keys]
-        numbers = await fetch_many(self._port, self._ref, QueryOp.GET_MANY, encoded_keys, read or self._read)
-        for index, value in (await fetch_previous_values(self._port, encoded_keys)).items():
-            numbers[index] = None if value is None else NUMBER.pack(read_value(value))
+        numbers = await read_many(self, _GET_MANY, encoded_keys, read or self._read)
         return {
             name: int(NUMBER.unpack(number)[0])
             for name, number in zip(unique_keys, numbers, strict=True)

@@ -14,6 +14,7 @@ from quorate.primitives.handles.handle import ReadLevel, check_revision
 from quorate.primitives.handles.many import PartitionScan
 from quorate.primitives.handles.marks import READ, WRITE, single_request
 from quorate.primitives.handles.ranges import Bounds, Items, Page, Ranges, check_missing_revision
+from quorate.primitives.handles.updates import keep_fields
 from quorate.primitives.handles.values import PLAIN, D, V
 from quorate.primitives.handles.watch import BUFFER_BYTES
 from quorate.primitives.handles.watching import PinnedHandle, Watch
@@ -171,11 +172,22 @@ class Kv(PinnedHandle[V]):
         """Sets the entry if there is none. Returns whether it did."""
         return (await self.transact([Check(key, exists=False)], [Put(key, value, lease)])).held
 
-    @single_request(WRITE)
     async def replace(
         self, key: Key, value: V, *, revision: int, lease: LeaseLike | int | None = None
     ) -> bool:
-        """Sets the entry if it still has ``revision``. Returns whether it did."""
+        """Sets the entry if it still has ``revision``. Returns whether it did.
+
+        The entry keeps its lease, unless ``lease`` names another, or is 0 for none. In Python, with
+        ``type=``, it also keeps the stored fields that your class does not declare. To keep either, the call
+        first reads the entry."""
+        if check_revision(revision) and (lease is None or self._codec.may_drop_fields(value)):
+            read = partial(self._port.query, self._ref, QueryOp.GET, [encode_key(key), 0])
+            answer = await call_outside_transaction(self._port, read)
+            if answer is not None and answer.code == Code.OK:
+                entry = decode_entry(self._codec, answer.result)
+                if entry.revision == revision:
+                    value = keep_fields(self._codec, stored_value(answer.result), value)
+                    lease = entry.lease if lease is None else lease
         return (await self.transact([Check(key, revision=revision)], [Put(key, value, lease)])).held
 
     @single_request(WRITE)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from functools import partial
 from typing import Any, Final, Generic, Never, overload
 
 from typing_extensions import TypeForm
@@ -14,6 +15,7 @@ from quorate.primitives.handles.holding import BoundEntries
 from quorate.primitives.handles.many import PartitionScan
 from quorate.primitives.handles.marks import READ, WRITE, single_request
 from quorate.primitives.handles.ranges import Bounds, Items, Ranges
+from quorate.primitives.handles.updates import prepare_update
 from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, D, V, codec_of
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
 from quorate.primitives.handles.watching import Watch, WatchedHandle
@@ -237,9 +239,12 @@ class Tree(WatchedHandle, Generic[V]):
     async def set(self, path: str, value: V, *, revision: int | None = None) -> int | None:
         """Sets the value of an existing node and returns its new revision. If ``revision`` is given, the
         value is set only if it still has that revision. Returns None if nothing was changed. A node that is
-        bound to a session stays bound to it."""
+        bound to a session stays bound to it. In Python, with ``type=`` and ``revision``, the value keeps the
+        stored fields that your class does not declare."""
         flags, expected = (0, 0) if revision is None else (Flag.IF_REVISION, check_revision(revision))
         args = [_encode_node_path(path), flags, expected]
+        read = partial(self._port.query, self._ref, QueryOp.GET, args[:1])
+        value = await prepare_update(self, value, expected, read)
         answer = await self._port.command(self._ref, Op.SET, args, self._codec.encode(value))
         return answer.revision if answer.code == Code.OK else None
 

@@ -25,12 +25,8 @@ from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.wire.records import Answer, Type
 from quorate.router.session.calls import Call
 
-# Type and operation numbers of the wire protocol. They are copied here, because importing the type modules
-# would load them into every client.
-_MAP: Final = 16
-_SORTED_MAP: Final = 24
+# The number is copied here, because importing the type's module would load it into every client.
 _MACHINE: Final = 37
-_LOCK_KEY: Final = 7
 
 
 def must_pin_lease(call: Call, answer: Answer) -> bool:
@@ -49,4 +45,4 @@ def _may_bind(call: Call) -> bool:
     """Whether a deferred command may bind an entry of a map to the session."""
     if call.type == Type.CATALOG:
         return call.op in (CatalogOp.TRANSACT, CatalogOp.PREPARE, CatalogOp.COMMIT)
-    return call.type in (_MAP, _SORTED_MAP) and call.op != _LOCK_KEY
+    return call.may_bind_entry

@@ -178,20 +178,30 @@ async def test_a_lock_that_is_lost_stops_the_transaction(shop: Shop) -> None:
     assert await audit.size() == 0
 
 
-async def test_a_cancelled_transaction_gives_back_what_it_took(shop: Shop) -> None:
+@pytest.mark.parametrize("write", ["none", "add", "put for the session"])
+async def test_a_cancelled_transaction_gives_back_elements_only_without_other_writes(
+    shop: Shop, write
+) -> None:
+    grant = await shop.lock("fence").acquire()
     orders, jobs = shop.queue("orders"), shop.work_queue("jobs")
     till, done = shop.lock("till"), shop.counter("done")
-    await shop.transact((orders.offer_many, "abc"), (jobs.submit, 1), (till.holder,), (done.get,))
+    await shop.transact((orders.offer_many, ["a", "b", "c"]), (jobs.submit, 1), (till.holder,), (done.get,))
+    await shop.map("m").put("k", 0)
     shop.port.delivers = False
     async with trio.open_nursery() as nursery:
         taking = (orders.poll,), (orders.poll,), (jobs.try_take,), (till.try_acquire,)
-        nursery.start_soon(shop.transact, *taking, (done.add, 1))
+        last = {
+            "none": step(done.get),
+            "add": step(done.add, 1),
+            "put for the session": step(shop.map("m").put, "k", 1, session=True),
+        }[write]
+        nursery.start_soon(shop.transact, (grant.check,), *taking, last)
         await wait_all_tasks_blocked()
         assert await till.holder() is not None
         nursery.cancel_scope.cancel()
     shop.port.open()
-    assert [element async for element in orders] == ["a", "b", "c"]
-    assert (await till.holder(), (await jobs.take()).attempt, await done.get()) == (None, 1, 1)
+    assert [element async for element in orders] == list("abc" if write == "none" else "c")
+    assert (await till.holder(), (await jobs.take()).attempt, await done.get()) == (None, 1, write == "add")
 
 
 async def test_a_grant_can_be_released_after_a_transaction_that_never_left(shop: Shop) -> None:

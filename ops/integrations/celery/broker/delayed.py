@@ -38,6 +38,7 @@ from quorate.ops.integrations.celery.broker.topology import Topology, is_for_com
 from quorate.ops.integrations.clients import call_each, time_to_live
 from quorate.ops.integrations.outages import is_outage
 from quorate.primitives.errors import PermissionDenied, QuorateError
+from quorate.primitives.handles.moments import EACH_KEY
 from quorate.primitives.wire.limits import KEY_BYTES_MAX
 from quorate.router.blocking.handles_generated import Client
 
@@ -152,7 +153,9 @@ class DelayedTaskIndex:
             if previous is not None:
                 ttl = time_to_live(max(seconds, self._map.ttl(key, timeout=timeout) or 0))
                 queues: Any = dict.fromkeys([*previous.value, *numbers])
-                if self._map.replace(key, queues, revision=previous.revision, ttl=ttl, timeout=timeout):
+                if self._map.replace(
+                    key, queues, revision=previous.revision, ttl=ttl, keep_lifetime=False, timeout=timeout
+                ):
                     return
 
     def remove(self, ids: list[Any], timeout: float) -> Iterator[tuple[str, list[Any]]]:
@@ -160,7 +163,9 @@ class DelayedTaskIndex:
         were removed from it."""
         wanted_ids = set(map(str, ids))
         try:
-            numbers_by_id: dict[Any, Any] = self._map.get_many(map(_task_key, wanted_ids), timeout=timeout)
+            numbers_by_id: dict[Any, Any] = self._map.get_many(
+                map(_task_key, wanted_ids), read=EACH_KEY, timeout=timeout
+            )
         except PermissionDenied:
             return
         call_for_each: Any = partial(call_each, self._client, CONCURRENT_CALLS, timeout=timeout)

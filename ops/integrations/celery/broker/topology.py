@@ -30,6 +30,7 @@ from quorate.ops.integrations.celery.broker.options import Options
 from quorate.ops.integrations.chores import Chore
 from quorate.ops.integrations.outages import OutageDetector, outage_of, retry_in_background
 from quorate.primitives.errors import PermissionDenied
+from quorate.primitives.handles.moments import EACH_KEY
 from quorate.primitives.process_local import ProcessLocal
 from quorate.primitives.wire.together import make_full_name, split_name
 from quorate.router.blocking.handles_generated import Client, Log, WorkQueue
@@ -239,7 +240,7 @@ class Topology:
         """Returns the given queues that have ``auto_delete`` and no consumers left."""
         names: dict[Any, str] = {_make_key("temporary", queue): queue for queue in queues}
         expiry_rules: dict[Any, Any] = (
-            self._map.get_many(names, timeout=self._options.timeout) if names else {}
+            self._map.get_many(names, read=EACH_KEY, timeout=self._options.timeout) if names else {}
         )
         auto_delete_queues = [names[key] for key, rule in expiry_rules.items() if rule.get("needs_user")]
         return [queue for queue in auto_delete_queues if not list(self._entries_under("user", queue))]
@@ -412,7 +413,7 @@ class TopologyKeeper(Topology):
 
     def _renew_and_sweep(self) -> None:
         keys = [key for key, _ in list(self._registrations.values())]
-        if keys and len(self._map.get_many(keys, timeout=self._options.timeout)) < len(
+        if keys and len(self._map.get_many(keys, read=EACH_KEY, timeout=self._options.timeout)) < len(
             keys
         ):  # The session was lost.
             self.renew_registrations()

@@ -39,6 +39,7 @@ from quorate.ops.integrations.celery.results.retries import logger
 from quorate.ops.integrations.clients import call_each, time_to_live
 from quorate.ops.integrations.parts import LargeMap, is_large
 from quorate.primitives.errors import QuorateError
+from quorate.primitives.handles.moments import EACH_KEY
 
 SENDING: Final = "sending"
 DONE: Final = "done"
@@ -133,7 +134,9 @@ class Chords:
         def with_new_tasks(added: Shape | None) -> Any:
             return [*(added or []), *(one for one in shape if one not in (added or []))]
 
-        self._call_as_worker(self._entries.compute, f"{key}.added", with_new_tasks, ttl=self._ttl)
+        self._call_as_worker(
+            self._entries.compute, f"{key}.added", with_new_tasks, ttl=self._ttl, keep_lifetime=False
+        )
 
     def is_running(self, key: str) -> bool:
         """Whether a chord has begun, and has neither ended nor expired."""
@@ -223,7 +226,7 @@ class Chords:
         """Extends the time to live of these entries to that of the chord. Entries that already live longer
         are unchanged."""
         call_for_each: Any = partial(call_each, self._large_map.client, CONCURRENT_CALLS, timeout=timeout)
-        values: dict[Any, Any] = self._entries.get_many(keys, timeout=timeout)
+        values: dict[Any, Any] = self._entries.get_many(keys, read=EACH_KEY, timeout=timeout)
         keys_with_ttls = zip(values, call_for_each(self._entries.ttl, zip(values)), strict=True)
         expiring_keys = [one for one, left in keys_with_ttls if left is not None and left < self._ttl]
         for key in expiring_keys:
@@ -252,7 +255,7 @@ class Chords:
             key_of for key_of in self.result_key_functions(key, run) if key_of is not self._task_key
         ]
         keys = [key_of(one) for key_of in key_functions for one in ids_in(header)]
-        for result_key in self._call_as_worker(self._entries.get_many, keys):
+        for result_key in self._call_as_worker(self._entries.get_many, keys, read=EACH_KEY):
             self._call_as_worker(self._large_map.remove, result_key)
 
     @contextmanager

@@ -12,6 +12,7 @@ from typing import Any, Final, Self
 
 from quorate.ops.integrations.celery.results.retries import is_transient, logger
 from quorate.primitives.errors import Compacted, Deleted, WatchOverflow
+from quorate.primitives.handles.moments import EACH_KEY
 from quorate.primitives.handles.watch import Event
 from quorate.router.blocking.handles_generated import Client, Map
 from quorate.router.blocking.remote import Watch
@@ -86,7 +87,7 @@ class KeyWatcher:
             while self._unwatched and len(keys) < count:
                 if (key := self._unwatched.popleft()) in self._unfinished:
                     keys.append(key)
-            self._pending_read = self._client.submit(self._entries.get_many, keys)
+            self._pending_read = self._client.submit(self._entries.get_many, keys, read=EACH_KEY)
             self._when_done(self._pending_read, partial(self._on_read, keys))
 
     def _on_read(self, keys: list[str], read_future: Future[Any]) -> KeyValues:
