@@ -194,7 +194,7 @@ ValueArgument = Annotated[Any, Meaning.VALUE]
 CommandLine = Annotated[str, Parameter(metavar="-- COMMAND ...")]
 """The type of a ``*command`` parameter, which holds another program's name and arguments."""
 ElementArgument = Annotated[Key, Meaning.ELEMENT]
-ValueKind = Literal["json", "text", "bytes"]
+ValueKind = Literal["auto", "json", "text", "bytes"]
 KeyKind = Literal["text", "int", "hex"]
 ReadOption = Annotated[ReadLevel, read_by(parse_read, "LEVEL"), Parameter(group=GLOBAL, show_default=False)]
 FormatOption = Annotated[Format, Parameter(name=["--write", "-w"])]

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import codecs
+import io
 import os
-import re
 import sys
+from collections.abc import Iterator
 from typing import Final
 
 from quorate.ops.cli.exits import UsageError, notice, one_line
@@ -15,12 +16,7 @@ from quorate.primitives.wire.limits import VALUE_BYTES_MAX
 READ_MAX: Final = 16 * VALUE_BYTES_MAX
 """The maximum number of bytes to read. It is larger than the limit on values, because a value's JSON can be
 several times as long as its stored form."""
-_QUOTED_CHARS_MAX: Final = 60
-"""An error message quotes at most this many characters of the user's text."""
 _STANDARD_INPUT: Final = ("-", "@-")
-_PATH_PATTERN: Final = re.compile(r"\S*[/.]\S*")
-"""Matches names that are treated as file paths even if the file does not exist. ``cert.pem`` matches, but
-``alice`` does not."""
 _BYTE_ORDER_MARKS: Final = (
     (codecs.BOM_UTF8, "utf-8"),
     (codecs.BOM_UTF32_LE, "utf-32-le"),
@@ -74,10 +70,14 @@ def read_source(typed: str) -> Source | None:
         return Source("standard input", _read_stdin("value"))
     if not typed.startswith("@"):
         return None
-    return _read_file_source(typed[1:])
+    try:
+        return Source(typed[1:], _read(typed[1:]))
+    except (OSError, ValueError) as error:  # ValueError means an invalid file name.
+        hint = f"to store the text {typed}, add --text"
+        raise UsageError(f"cannot read the value: {one_line(error)}; {hint}") from None
 
 
-def read_lines(typed: str, what: str) -> tuple[str, list[str]]:
+def read_lines(typed: str, what: str) -> tuple[str, Iterator[str]]:
     """Reads lines from standard input (``-``) or a file (``@FILE``). ``what`` names the content in messages,
     for example "steps". Returns the name of the source, and its lines. Raises UsageError."""
     is_file = typed not in _STANDARD_INPUT
@@ -90,7 +90,8 @@ def read_lines(typed: str, what: str) -> tuple[str, list[str]]:
         raise UsageError(f"cannot read the {what}: {one_line(error)}") from None
     if len(data) > READ_MAX:
         raise UsageError(f"{name} is too large: the {what} can have at most {READ_MAX:,} bytes")
-    return name, re.split(r"\r\n?|\n", _decode_text(name, data, "save it as UTF-8"))
+    lines = io.StringIO(_decode_text(name, data, "save it as UTF-8"), newline=None)
+    return name, (line.removesuffix("\n") for line in lines)
 
 
 def _read(name: str) -> bytes:
@@ -104,21 +105,3 @@ def _read_stdin(what: str) -> bytes:
     if sys.stdin.isatty():
         notice(f"type the {what}, then Ctrl-D on a new line")
     return sys.stdin.buffer.read(READ_MAX + 1)
-
-
-def _shorten(text: str) -> str:
-    return repr(text if len(text) <= _QUOTED_CHARS_MAX else f"{text[:_QUOTED_CHARS_MAX]}…")
-
-
-def _read_file_source(name: str) -> Source | None:
-    try:
-        data = _read(name)
-    except (OSError, ValueError) as error:  # ValueError means an invalid file name.
-        if _PATH_PATTERN.fullmatch(name):
-            hint = f"to store the text @{name}, add --text"
-            raise UsageError(f"cannot read the value: {one_line(error)}; {hint}") from None
-        notice(f"there is no file {_shorten(name)}, so the text is the value; --text avoids this message")
-        return None
-    if not _PATH_PATTERN.fullmatch(name):
-        notice(f"read the value from the file {name!r}; to store the text '@{name}', add --text")
-    return Source(name, data)

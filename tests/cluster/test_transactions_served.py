@@ -122,8 +122,8 @@ def test_a_step_stores_json_as_it_was_typed_or_says_that_it_does_not(run) -> Non
     code, value, errors = stored('{"age": 5,}')
     assert (code, value) == (2, "two words\n") and "the JSON is not valid" in errors
     for typed in ('"3"', '"true"', '"a\\nb"'):
-        code, _, errors = stored(typed)
-        assert code == 0 and f"for the text in JSON, write '{typed}'" in errors
+        code, value, errors = stored(typed)
+        assert (code, value) == (2, "two words\n") and f"'{typed}' for the JSON string" in errors
     assert run("transact", *shop, 'map put users "3" x', 'counter add stock "3"')[::2] == (0, "")
 
 

@@ -1,4 +1,4 @@
-"""Values from files and standard input, and the notices for values that are not stored as typed."""
+"""Values from files and standard input."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 from quorate.ops.cli.exits import UsageError
 from quorate.ops.cli.program import Verbatim
 from quorate.ops.cli.sources import READ_MAX
-from quorate.ops.cli.values import parse_element, parse_value, show, to_json
+from quorate.ops.cli.values import parse_element, parse_value, show
 
 
 @pytest.fixture(autouse=True)
@@ -56,52 +56,14 @@ def test_the_output_of_get_can_be_stored_again(monkeypatch: pytest.MonkeyPatch, 
 
 
 @pytest.mark.parametrize(
-    ("name", "data", "warning"),
-    [
-        ("a.json", "{\n 'a': 1}", "line 2"),
-        ("a.txt", '{"a": 1,}\n', "a.txt is not valid JSON"),
-        ("a.txt", "[x", "line 1"),
-        ("a.txt", "a: 1", ""),
-        ("a.json", '{\n"a": NaN}', "a.json is not valid JSON (NaN is not JSON) and"),
-        ("a.json", "-Infinity", "(-Infinity is not JSON)"),
-    ],
+    ("data", "reason"),
+    [("{\n 'a': 1}", "line 2, column 2"), ("a: 1", "line 1"), ('{\n"a": NaN}', r"\(NaN is not JSON\)")],
 )
-def test_a_file_with_broken_json_causes_a_warning(
-    capsys: pytest.CaptureFixture[str], here: Path, name: str, data: str, warning: str
-) -> None:
-    (here / name).write_text(data)
-    assert parse_value(f"@{name}") == data.rstrip("\n")
-    err = capsys.readouterr().err
-    assert warning in err
-    assert (err == "") == (warning == "")
-
-
-@pytest.mark.parametrize(
-    ("text", "warns"),
-    [
-        ("NaN", True),
-        ('{"a": NaN}', True),
-        ('// port\n{"a": 1}', True),
-        ('/* port */ {"a": 1}', True),
-        ('# port\n{"a": 1}', True),
-        ('```json\n{"a": 1}\n```', True),
-        ("# Title\n[link](a)", False),
-        ("```\nls\n```", False),
-        ("NaN is text", False),
-        ("/**/ " * 10_000, False),
-    ],
-)
-def test_almost_json_causes_the_same_warning_from_a_file_and_from_a_pipe(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], here: Path, text: str, warns: bool
-) -> None:
-    (here / "a.txt").write_text(text)
-    pipe(monkeypatch, text.encode())
-    warnings = []
-    for typed, name in (("@a.txt", "a.txt"), ("-", "standard input")):
-        assert parse_value(typed) == text
-        warnings.append(capsys.readouterr().err.replace(name, "it"))
-    assert warnings[0] == warnings[1]
-    assert ("it is not valid JSON" in warnings[0]) == warns
+def test_a_json_file_must_hold_json(here: Path, data: str, reason: str) -> None:
+    (here / "a.json").write_text(data)
+    with pytest.raises(UsageError, match=f"a.json is not valid JSON .*{reason}.*--value-as text"):
+        parse_value("@a.json")
+    assert parse_value("@a.json", value_as="text") == data
 
 
 def test_a_file_is_text_or_bytes_when_asked_for(here: Path) -> None:
@@ -134,23 +96,17 @@ def test_an_empty_pipe_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
         parse_value("-")
 
 
-@pytest.mark.parametrize("typed", ["@cert.pem", "@/no/such", "@.", "@a/b"])
+@pytest.mark.parametrize("typed", ["@cert.pem", "@/no/such", "@.", "@a/b", "@alice", "@every 1.5h"])
 def test_a_missing_file_is_an_error_that_suggests_text(typed: str) -> None:
     with pytest.raises(UsageError, match=f"to store the text {typed}, add --text"):
         parse_value(typed)
+    with pytest.raises(UsageError, match="add --text"):
+        parse_element(typed)
 
 
-@pytest.mark.parametrize("typed", ["@alice", "@every 1.5h", "@", "@a\0b", "@" + "x" * 1000])
-def test_a_text_without_a_matching_file_stays_text(capsys: pytest.CaptureFixture[str], typed: str) -> None:
-    assert parse_value(typed) == typed
-    assert parse_element(typed) == typed
-    assert capsys.readouterr().err.count("--text") == 2 * (typed != "@")
-
-
-def test_reading_a_file_by_chance_causes_a_notice(capsys: pytest.CaptureFixture[str], here: Path) -> None:
-    (here / "alice").write_text("her file")
-    assert parse_value("@alice") == "her file"
-    assert "to store the text '@alice', add --text" in capsys.readouterr().err
+def test_a_file_needs_no_extension(here: Path) -> None:
+    (here / "Makefile").write_text("all:")
+    assert (parse_value("@Makefile"), parse_value("@")) == ("all:", "@")
 
 
 def test_text_is_literal_with_the_flag_or_after_two_dashes(here: Path) -> None:
@@ -160,31 +116,3 @@ def test_text_is_literal_with_the_flag_or_after_two_dashes(here: Path) -> None:
         assert parse_value(Verbatim(typed)) == typed
         assert parse_element(Verbatim(typed)) == typed
         assert type(parse_value(Verbatim(typed))) is str
-
-
-@pytest.mark.parametrize(
-    ("typed", "value", "notice"),
-    [
-        ("1.10", 1.1, "1.10 is read as the number 1.1; to keep"),
-        ("1e3", 1000.0, "the number 1000.0"),
-        ("-0", 0, "-0 is read as the number 0"),
-        ("12345678901234567.5", 12345678901234568.0, "--text"),
-        ('{"v": 1.10}', {"v": 1.1}, "1.10 is read"),
-        ("[1.10, 2.0, 2.20]", [1.1, 2.0, 2.2], "and 1 more"),
-        ('{"a": 1, "a": 2}', {"a": 2}, "the last one wins"),
-    ],
-)
-def test_a_value_that_prints_differently_causes_a_notice(
-    capsys: pytest.CaptureFixture[str], typed: str, value: Any, notice: str
-) -> None:
-    assert parse_value(typed) == value
-    err = capsys.readouterr().err
-    assert (err.count("\n"), notice in err) == (1, True)
-
-
-@pytest.mark.parametrize("typed", ["1.1", "-3", "1000.0", "v1.10", "01", '"1.10"', '{"a":1}', "1e+22"])
-def test_a_value_that_prints_as_typed_causes_no_notice(
-    capsys: pytest.CaptureFixture[str], typed: str
-) -> None:
-    to_json(parse_value(typed))
-    assert capsys.readouterr().err == ""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shlex
 
 import pytest
@@ -26,7 +27,7 @@ def test_json_is_one_word_as_it_was_typed(value: object, indent: int | None) -> 
     assert split_step(" ".join(words)) == words
 
 
-@given(st.text(" \t\n\\'\"a#=,:$é", max_size=12))
+@given(st.text(" \t\n\\'\"a#=,:$é", max_size=12).filter(lambda text: not re.search(r"\\\w", text)))
 def test_a_step_without_brackets_is_split_as_in_a_shell(text: str) -> None:
     try:
         words = shlex.split(text)
@@ -37,11 +38,10 @@ def test_a_step_without_brackets_is_split_as_in_a_shell(text: str) -> None:
         assert split_step(text) == words
 
 
-def test_a_backslash_that_is_dropped_before_a_letter_gives_a_warning(capsys):
+def test_a_backslash_that_would_be_dropped_before_a_letter_is_refused():
     assert split_step(r"""'C:\a' "C:\b" a\ b ["\n"]""") == [r"C:\a", r"C:\b", "a b", r'["\n"]']
-    assert not capsys.readouterr().err
-    assert split_step(r"C:\temp\new") == ["C:tempnew"]
-    assert r"C:\temp\new is read as C:tempnew" in capsys.readouterr().err
+    with pytest.raises(ValueError, match=r"C:\\temp\\new would be read as C:tempnew"):
+        split_step(r"C:\temp\new")
 
 
 @given(st.lists(TEXTS))

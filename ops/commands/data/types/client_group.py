@@ -23,7 +23,15 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Final
 
-from quorate.ops.cli.arguments import CommandLine, Flag, KeyArgument, Positive, Seconds, ValueArgument
+from quorate.ops.cli.arguments import (
+    CommandLine,
+    Flag,
+    KeyArgument,
+    Positive,
+    Seconds,
+    ValueArgument,
+    ValueKind,
+)
 from quorate.ops.cli.common import NAMING, Naming
 from quorate.ops.cli.output import Answer, Column, Row, Rows, first
 from quorate.ops.cli.values import parse_value
@@ -50,6 +58,7 @@ def join(
     *command: CommandLine,
     metadata: str | None = None,
     text: Flag = False,
+    value_as: ValueKind = "auto",
     session_timeout: Seconds = SESSION_TIMEOUT_S,
     stay: Seconds | None = None,
     grace: Seconds = GRACE_S,
@@ -72,6 +81,8 @@ def join(
         Text or JSON that all clients see. Default: null.
     text
         Store the metadata as text, even if it parses as JSON.
+    value_as
+        Type of the metadata. auto chooses JSON or text, and refuses if in doubt.
     session_timeout
         If this host fails, the others see the member leave after this long, plus the time to stop COMMAND.
     stay
@@ -79,7 +90,7 @@ def join(
     grace
         Time from TERM to KILL if the membership is lost.
     """
-    value = None if metadata is None else parse_value(metadata, as_text=text)
+    value = None if metadata is None else parse_value(metadata, as_text=text, value_as=value_as)
 
     @asynccontextmanager
     async def hold(client: Client) -> AsyncIterator[Held]:

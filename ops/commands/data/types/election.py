@@ -24,7 +24,7 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing, asynccontextmanager
 from typing import Final
 
-from quorate.ops.cli.arguments import CommandLine, Flag, Positive, Seconds
+from quorate.ops.cli.arguments import CommandLine, Flag, Positive, Seconds, ValueKind
 from quorate.ops.cli.common import DEFAULTS, NAMING, CommonOptions, Naming
 from quorate.ops.cli.output import Answer, Live, Row
 from quorate.ops.cli.tables import printable
@@ -48,6 +48,7 @@ def run(
     *command: CommandLine,
     data: str | None = None,
     text: Flag = False,
+    value_as: ValueKind = "auto",
     session_timeout: Seconds = SESSION_TIMEOUT_S,
     grace: Seconds = GRACE_S,
     common: Naming = NAMING,
@@ -69,12 +70,16 @@ def run(
         Text or JSON that others see while this candidate leads. Default: the host's name.
     text
         Store the data as text, even if it parses as JSON.
+    value_as
+        Type of the data. auto chooses JSON or text, and refuses if in doubt.
     session_timeout
         If this host fails, another candidate leads after this long, plus the time to stop COMMAND.
     grace
         Time from TERM to KILL if the leadership is lost.
     """
-    candidate_data = socket.gethostname() if data is None else parse_value(data, as_text=text)
+    candidate_data = (
+        socket.gethostname() if data is None else parse_value(data, as_text=text, value_as=value_as)
+    )
 
     @asynccontextmanager
     async def hold(client: Client) -> AsyncIterator[Held]:

@@ -16,7 +16,8 @@ green
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
+from functools import partial
 from typing import Annotated, Any, Final
 
 from quorate.ops.cli.arguments import (
@@ -28,6 +29,7 @@ from quorate.ops.cli.arguments import (
     Revision,
     Seconds,
     ValueArgument,
+    ValueKind,
 )
 from quorate.ops.cli.exits import CONDITION, DONE, NOT_FOUND, UsageError
 from quorate.ops.cli.output import Answer, Row, Rows, answer_in_columns, answer_with, met
@@ -184,7 +186,7 @@ _SYNTAX_HINT: Final = (
 
 
 @commands.create
-async def transact(entries: Kv, /, *steps: str) -> Answer:
+async def transact(entries: Kv, /, *steps: str, text: Flag = False, value_as: ValueKind = "auto") -> Answer:
     """Atomically check conditions on entries, and then change or read entries.
 
     Each check and each step is one quoted argument. Checks: 'if KEY exists', 'if KEY missing', 'if KEY value
@@ -199,7 +201,12 @@ async def transact(entries: Kv, /, *steps: str) -> Answer:
     ----------
     steps
         Checks, then steps, as in 'if mode revision = 7' 'put mode blue' else 'get mode'.
+    text
+        Take values literally as text: no JSON, no @FILE, no - for standard input.
+    value_as
+        Type of the values. auto chooses JSON or text, and refuses if in doubt.
     """
+    parse = partial(parse_value, as_text=text, value_as=value_as)
     checks: list[Check] = []
     branches: tuple[list[AnyStep], list[AnyStep]] = ([], [])
     branch = 0
@@ -207,9 +214,9 @@ async def transact(entries: Kv, /, *steps: str) -> Answer:
         if step == "else" and branch == 0:
             branch = 1
         elif step.startswith("if ") and branch == 0:
-            checks.append(_parse_check(step))
+            checks.append(_parse_check(step, parse))
         else:
-            branches[branch].append(_parse_step(step))
+            branches[branch].append(_parse_step(step, parse))
     result = await entries.transact(checks, *branches)
     read_rows: list[Row] = []
     for executed_step, step_result in zip(branches[0 if result.held else 1], result.results, strict=True):
@@ -221,12 +228,12 @@ async def transact(entries: Kv, /, *steps: str) -> Answer:
     return answer_in_columns(record, ("key", "value"), read_rows, DONE if result.held else CONDITION)
 
 
-def _parse_check(step: str) -> Check:
+def _parse_check(step: str, parse: Callable[[str], Any]) -> Check:
     match step.split(maxsplit=4):
         case [_, key, "exists" | "missing" as presence]:
             return Check(key, exists=presence == "exists")
         case [_, key, "value", "=" | "!=" as relation, value]:
-            return Check(key, value=parse_value(value), relation=relation)
+            return Check(key, value=parse(value), relation=relation)
         case [_, key, "revision" | "created" | "changes" | "lease" as field, relation, number] if (
             relation in _RELATIONS
         ):
@@ -234,10 +241,10 @@ def _parse_check(step: str) -> Check:
     raise UsageError(f"{step!r} is no check: {_SYNTAX_HINT}")
 
 
-def _parse_step(step: str) -> AnyStep:
+def _parse_step(step: str, parse: Callable[[str], Any]) -> AnyStep:
     match step.split(maxsplit=2):
         case ["put", key, value]:
-            return Put(key, parse_value(value))
+            return Put(key, parse(value))
         case ["remove", key]:
             return Remove(prefix=key[:-1]) if key.endswith("*") else Remove(key)
         case ["get", key]:

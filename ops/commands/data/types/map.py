@@ -70,7 +70,7 @@ from quorate.ops.cli.arguments import (
     Whole,
     read_by,
 )
-from quorate.ops.cli.exits import CONDITION, NOT_FOUND
+from quorate.ops.cli.exits import CONDITION, NOT_FOUND, UsageError
 from quorate.ops.cli.output import Answer, Row, Rows, answer_with, first, met
 from quorate.ops.cli.values import parse_seconds, show, show_seconds
 from quorate.ops.commands.data.following import declare_watch
@@ -97,13 +97,18 @@ async def put(
 ) -> Answer:
     """Set the value of a key, and print its revision.
 
-    With a condition it prints nothing. Exit code 4: the condition is not met.
+    With a condition it prints nothing, and the entry keeps its expiry or session unless you give --ttl. Exit
+    code 4: the condition is not met.
 
     Parameters
     ----------
     prev
         Print the previous value, if any, instead of the revision.
     """
+    if if_absent or if_revision is not None or if_value is not ABSENT:
+        if prev:
+            raise UsageError("--prev does not work with a condition; give one of them")
+        keep_lifetime = keep_lifetime or ttl is None
     if if_absent:
         return met({"key": key}, await entries.put_if_absent(key, value, ttl=ttl))
     if if_revision is not None:
