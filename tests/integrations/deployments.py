@@ -114,7 +114,7 @@ def main() -> int:
         cluster = stack.enter_context(quorate.testing.cluster(1))
         client = stack.enter_context(cluster.blocking_client())
         running = Deployment(folder, cluster.url, 9, stack)
-        wait_until(lambda: census(client).get("celery beat runs", 0) > 1)
+        wait_until(lambda: census(client).get("celery beat runs", 0) > 2)
         before, end = census(client), time.monotonic() + 60 * options.minutes
         print(f"before: {total(before)}", flush=True)
         count = 0

@@ -4,6 +4,7 @@ memory."""
 from __future__ import annotations
 
 import os
+import shlex
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -25,6 +26,7 @@ from quorate.ops.integrations.celery import beat
 from quorate.ops.integrations.celery.schedules import find_skipped_runs, resume_entry
 from quorate.ops.integrations.celery.timetable import LastRun, Periodic, Timetable
 from quorate.testing import Cluster
+from tests.helpers.devprocess import quorate
 from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
@@ -310,7 +312,7 @@ def test_bad_entries_are_reported_and_do_not_stop_the_others(
 ) -> None:
     stored = {"text": "hi", "cron": {"task": "t", "cron": "61 * * * *"}, "far": {"task": "t", "every": 1e30}}
     shop.timetable.stored_entries.put_many(dict[Any, Any](stored))
-    configured = {"typo": {"task": "t", "shedule": 1}, "abstract": {"task": "t", "schedule": BaseSchedule()}}
+    configured = {"abstract": {"task": "t", "schedule": BaseSchedule()}}
     shop.later(shop.sender({**configured, **HOURLY}), hours=1)
     assert shop.runs == [("shop.report", 1)]
     for name in (*stored, *configured):
@@ -352,6 +354,37 @@ def test_invalid_settings_are_refused_with_the_remedy(
     app.conf.update(settings)
     with pytest.raises(ValueError, match=text):
         Scheduler(app, lazy=True)
+
+
+def test_an_invalid_entry_of_the_settings_stops_beat_at_its_start(shop: Shop) -> None:
+    with pytest.raises(ValueError, match=r"the entry 'typo' of beat_schedule is invalid .*shedule"):
+        shop.beat({"typo": {"task": "t", "shedule": 1}, **HOURLY})
+
+
+def test_a_schedule_refuses_the_beat_of_another_app_until_its_record_is_removed(shop: Shop) -> None:
+    first, other = shop.sender(HOURLY), shop.beat(HOURLY)
+    other.app.main = "blog"
+    with pytest.raises(ValueError, match="belongs to the app 'shop', not 'blog'") as refusal:
+        other.tick()
+    assert shop.timetable.lock.waiting() == 0
+    first.close()
+    _, *words = shlex.split(str(refusal.value).split("`")[1])
+    assert quorate(*words, url=shop.cluster.url).returncode == 0
+    shop.tick(lambda: other._mirror.is_listed, other)
+    shop.later(other, hours=1)
+    assert shop.runs == [("shop.report", 1)]
+
+
+@pytest.mark.parametrize(
+    ("app", "settings"), [("blog", {"beat_quorate_name": "blog beat"}), ("__main__", {})]
+)
+def test_a_beat_with_its_own_schedule_or_in_a_script_is_accepted(
+    shop: Shop, app: str, settings: dict[str, str]
+) -> None:
+    shop.sender(HOURLY).close()
+    other = shop.beat(HOURLY, **settings)
+    other.app.main = app
+    shop.tick(lambda: other._mirror.is_listed, other)
 
 
 def test_beat_goes_on_after_the_loss_of_its_session_and_of_a_node(shop: Shop) -> None:

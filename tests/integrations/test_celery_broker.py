@@ -519,6 +519,33 @@ def test_a_deleted_queue_has_no_messages_and_no_bindings(connect: Connect) -> No
     assert (connection.default_channel.get_bindings(), rest(connection)) == ([], [])
 
 
+@pytest.mark.parametrize(
+    ("options", "text"),
+    [
+        ({"queue_arguments": {"x-dead-letter-exchange": "dead"}}, "'x-dead-letter-exchange'.*'attempts'"),
+        ({"queue_arguments": {"x-dead-letter-exchange": "dead"}, "exclusive": True}, "'attempts'"),
+        ({"queue_arguments": {"x-single-active-consumer": True}}, "'x-single-active-consumer'"),
+        ({"max_length": 10}, "'x-max-length', which the queue 'jobs' has; remove it"),
+        ({"max_length_bytes": 10, "exclusive": True}, "'x-max-length-bytes'"),
+    ],
+)
+def test_a_queue_argument_that_would_not_be_obeyed_is_refused(
+    connect: Connect, options: dict[str, Any], text: str
+) -> None:
+    connection = connect()
+    with pytest.raises(ValueError, match=text):
+        send(connection, 1, queue=Queue("jobs", **options))
+    with pytest.raises(NotFound):
+        JOBS(connection.default_channel).queue_declare(passive=True)
+
+
+def test_queue_arguments_that_change_no_outcome_are_accepted(connect: Connect) -> None:
+    arguments = {"x-queue-type": "quorum", "x-queue-mode": "lazy", "x-dead-letter-exchange": None}
+    connection = connect()
+    send(connection, 1, queue=Queue("jobs", max_priority=9, queue_arguments=arguments))
+    assert rest(connection) == [1]
+
+
 def test_an_exclusive_queue_keeps_only_its_newest_messages(connect: Connect) -> None:
     connection = connect()
     short, last = Queue("short", exclusive=True, max_length=2), Queue("last", exclusive=True)

@@ -58,6 +58,20 @@ def test_one_of_several_beats_sends_and_no_run_is_sent_twice(
     assert all(after[2] - before[2] >= 199 for before, after in pairwise(sent())), "each was due"
 
 
+def test_the_beat_of_another_app_exits(quorate_url: str, quorate_client: Client, tmp_path: Path) -> None:
+    pytest.importorskip("django_celery_beat")
+    quorate_client.kv("celery beat runs").put("app", "blog")
+    (tmp_path / "settings.py").write_text(SETTINGS)
+    (tmp_path / "shop.py").write_text(APP)
+    variables = {**os.environ, "DJANGO_SETTINGS_MODULE": "settings", "QUORATE_URL": quorate_url}
+    subprocess.run([sys.executable, "-c", SCHEDULE], cwd=tmp_path, env=variables, check=True)
+    command = [sys.executable, "-m", "celery", "-A", "shop", "beat", "-S", "quorate.celery:DatabaseScheduler"]
+    done = subprocess.run(
+        command, cwd=tmp_path, env=variables, capture_output=True, text=True, timeout=GUARD_S, check=False
+    )
+    assert done.returncode == 1 and "belongs to the app 'blog', not 'shop'" in done.stdout + done.stderr
+
+
 UNANSWERED = """
 import celery, amqp.exceptions, kombu.transport.memory, pathlib, quorate.celery
 app = celery.Celery("shop", broker="memory://")

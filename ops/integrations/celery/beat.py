@@ -79,7 +79,8 @@ class Scheduler(AtMostOnceScheduler):
     - ``beat_quorate_options``: arguments of ``quorate.blocking.connect``. Default: the transport options of
       the broker or backend whose URL is used. Another beat takes over ``session_timeout`` seconds after the
       sender died.
-    - ``beat_quorate_name``: default ``celery beat``. Apps that share a namespace need different names.
+    - ``beat_quorate_name``: default ``celery beat``. Apps that share a namespace need different names. A beat
+      raises ValueError if the name belongs to an app with another ``main`` name.
     """
 
     def __init__(self, app: Any, *args: Any, **kwargs: Any) -> None:
@@ -110,13 +111,14 @@ class Scheduler(AtMostOnceScheduler):
         return f"    . lock -> {self._stored.lock.name}"
 
     def setup_schedule(self) -> None:
-        """Reads ``beat_schedule``. Does not wait for the cluster."""
+        """Reads ``beat_schedule``. Raises ValueError for an invalid entry. Does not wait for the cluster."""
         for name, fields in self.app.conf.beat_schedule.items():
             try:
                 check_name(name)
                 self.add(**{**fields, "name": name})
             except (AttributeError, TypeError, ValueError) as error:
-                _report_invalid(name, error)
+                problem = f"the entry {name!r} of beat_schedule is invalid ({error})"
+                raise ValueError(f"{problem}; correct or remove it") from error
         self.install_default_entries(self.data)
 
     def tick(self, *_: Any, **__: Any) -> float:
@@ -168,6 +170,7 @@ class Scheduler(AtMostOnceScheduler):
         """Requests the lock, and returns whether it has been granted. After the grant, this method fences off
         the other beat processes and loads the last run of each entry."""
         if self._asking is None:
+            self._stored.claim(self.app.main, CALL_TIMEOUT_S)
             logger.info("beat: waits for the lock %r", self._stored.lock.name)
             self._asking = self._stored.client.submit(self._stored.lock.acquire)
             self._asking.add_done_callback(lambda _: self._woken.set())
@@ -228,8 +231,8 @@ class Scheduler(AtMostOnceScheduler):
                     options=entry.options,
                     app=self.app,
                 )
-            except (OverflowError, ValueError) as error:
-                _report_invalid(name, error)
+            except OverflowError, ValueError:
+                logger.exception("beat: leaves out the entry %r; put it again", name)
 
     def _plan(self) -> None:
         """Updates the plans to match the schedule entries. For a new entry, stores its start time in the
@@ -351,10 +354,6 @@ class Scheduler(AtMostOnceScheduler):
         if excess > 0:
             oldest = self._stored.runs.prefix(MISSED, limit=min(excess, STEPS_MAX), timeout=CALL_TIMEOUT_S)
             self._write(*(Remove(key) for key, _ in oldest))
-
-
-def _report_invalid(name: object, error: Exception) -> None:
-    logger.error("beat: leaves out the entry %r: %s", name, error)
 
 
 def _new_run_key(run_time: datetime) -> str:

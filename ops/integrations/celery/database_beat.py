@@ -52,6 +52,7 @@ class DatabaseScheduler(AtMostOnceScheduler, schedulers.DatabaseScheduler):
         lock = self._stored.lock
         try:
             if self._asking is None:
+                self._stored.claim(self.app.main, CALL_TIMEOUT_S)
                 logger.info("beat: waits for the lock %r", lock.name)
                 self._asking = self._stored.client.submit(lock.acquire)
             if wait([self._asking], TICK_S).done:

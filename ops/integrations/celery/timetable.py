@@ -3,6 +3,7 @@
 The map ``NAME entries`` has the schedule entries that applications have added. The key space ``NAME runs``
 has these keys:
 
+    app               the name of the Celery app whose beats use this schedule
     sender            put by each beat that begins to send; its revision fences the beats before it
     last/ENTRY        the last run of an entry
     sending/RUN       a run that is recorded, and not yet known to be sent
@@ -12,6 +13,7 @@ has these keys:
 from __future__ import annotations
 
 import os
+import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field, fields
 from datetime import datetime, timedelta
@@ -25,6 +27,7 @@ from quorate.ops.integrations.clients import check_options, check_seconds, is_cl
 from quorate.primitives.wire.codec import as_builtins
 from quorate.router.blocking.handles_generated import Client, Kv, Lock, Map
 
+APP: Final = "app"
 SENDER: Final = "sender"
 LAST: Final = "last/"
 SENDING: Final = "sending/"
@@ -118,6 +121,24 @@ class BeatHandles:
         self.lock: Final = client.lock(name)
         self.entries: Final = client.map(f"{name} entries", pinned=True)
         self.runs: Final = client.kv(f"{name} runs")
+        self._is_claimed = False
+
+    def claim(self, app_name: str | None, timeout: float) -> None:
+        """Records that the schedule belongs to this app. Raises ValueError if it belongs to another, because
+        the beats of two apps would share one lock, and only one app's tasks would be sent."""
+        # Celery(__name__) has the name __main__ only if it runs as a script, so that name identifies no app.
+        while not self._is_claimed and app_name != "__main__":
+            if (owner := self.runs.entry(APP, timeout=timeout)) is None:
+                self._is_claimed = self.runs.put_if_absent(APP, app_name, timeout=timeout)
+            elif owner.value == app_name:
+                self._is_claimed = True
+            else:
+                namespace = ["--namespace", self.runs.namespace] if self.runs.namespace else []
+                command = shlex.join(["quorate", "kv", "remove", self.runs.name, APP, *namespace])
+                raise ValueError(
+                    f"the schedule {self.lock.name!r} belongs to the app {owner.value!r}, not {app_name!r}; "
+                    f"give this app a beat_quorate_name of its own, or run `{command}` if you have renamed it"
+                )
 
 
 class Timetable:

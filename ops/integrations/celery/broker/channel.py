@@ -13,7 +13,7 @@ from amqp.exceptions import ChannelError, PreconditionFailed
 from amqp.protocol import queue_declare_ok_t
 from kombu.transport.base import StdChannel, to_rabbitmq_queue_arguments
 
-from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable, logger
+from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable
 from quorate.ops.integrations.celery.broker.connection import ConnectionState
 from quorate.ops.integrations.celery.broker.deliveries import ACKNOWLEDGE, Consumer, Deliveries, Delivery
 from quorate.ops.integrations.celery.broker.local_queues import LocalQueue
@@ -27,12 +27,35 @@ AUTO_DELETE_SECONDS: Final = 60.0
 reconnect."""
 DIRECT_QUEUE_IDLE_SECONDS: Final = 300.0
 """Seconds after which an empty, unused ``worker_direct`` queue (one for each worker) is deleted."""
-_KNOWN_ARGUMENTS: Final = frozenset({"x-expires", "x-max-priority", "x-message-ttl", "x-queue-type"})
-"""The queue arguments that cause no warning when a shared queue is declared. The broker implements the expiry
-arguments. The others are unnecessary, because every shared queue is replicated and supports priorities."""
+_IMPLEMENTED_ARGUMENTS: Final = frozenset({"x-expires", "x-message-ttl"})
+_NEEDLESS_ARGUMENTS: Final = frozenset(
+    {
+        "x-ha-policy",
+        "x-max-priority",
+        "x-queue-leader-locator",
+        "x-queue-master-locator",
+        "x-queue-mode",
+        "x-queue-type",
+        "x-queue-version",
+        "x-quorum-initial-group-size",
+    }
+)
+"""Queue arguments that turn on priorities, or choose where and how RabbitMQ stores a queue. Quorate needs
+none of them, because every queue has priorities, and the cluster places and replicates its data."""
 
 _REQUEUE: Final = methodcaller("requeue")
 _channel_ids: Final = count(1)
+
+
+def _check_arguments(queue: str, arguments: Mapping[str, Any], *, is_local: bool) -> None:
+    """Raises ValueError for a queue argument that the broker would not obey."""
+    for name, value in arguments.items():
+        is_implemented = name in _IMPLEMENTED_ARGUMENTS or (is_local and name == "x-max-length")
+        if value is not None and not is_implemented and name not in _NEEDLESS_ARGUMENTS:
+            remedy = "remove it"
+            if name.startswith(("x-dead-letter-", "x-delivery-limit")):
+                remedy += ", and set the transport option 'attempts' to keep dead letters"
+            raise ValueError(f"Quorate does not support {name!r}, which the queue {queue!r} has; {remedy}")
 
 
 def _read_int_argument(arguments: Mapping[str, Any], name: str) -> int | None:
@@ -150,18 +173,19 @@ class Channel(StdChannel):
             if passive:
                 connection.topology.require_queue(queue)
             elif auto_delete and not exclusive and is_reply_queue(queue):
+                _check_arguments(queue, arguments, is_local=False)
                 connection.topology.declare_replies(queue, ttl, expires)
             # The second condition matches how Celery before 5.7 declares its queues for remote control and
             # events.
             elif exclusive or (auto_delete and not durable and expires is not None):
+                _check_arguments(queue, arguments, is_local=True)
                 length = _read_int_argument(arguments, "x-max-length")
                 connection.watch_session()
                 connection.local_queues.add(
                     LocalQueue(queue, connection.inbox, ttl=ttl, length=length, auto_delete=auto_delete)
                 )
             else:
-                if ignored := sorted(arguments.keys() - _KNOWN_ARGUMENTS):
-                    logger.warning("Quorate ignores %s of the queue %r", ", ".join(ignored), queue)
+                _check_arguments(queue, arguments, is_local=False)
                 connection.topology.declare_queue(queue, ttl, is_temporary=auto_delete or expires is not None)
                 if auto_delete:
                     connection.auto_deleted.add(queue)
