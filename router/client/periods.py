@@ -3,6 +3,9 @@
 Periods are numbered, and a map stores the numbers of the claimed periods as ranges. Each program claims the
 period that its own clock shows. Storing only the latest period would be simpler, but then one program whose
 clock runs ahead could stop the job for all others.
+
+Each length of period has its own entry. While a deployment changes the length, periods of both lengths may
+start at the same time. Only the first claim of that time counts.
 """
 
 from __future__ import annotations
@@ -87,7 +90,7 @@ class Periods(Items[datetime]):
         """Tries to claim period ``number``. Returns whether this program got it, or None if the attempt must
         be repeated."""
         try:
-            is_own = await self._claim(number)
+            is_own = await self._claim(number) and await self._is_first_claim(number)
         except QuorateError as error:
             if error.retry == Retry.NEVER:
                 raise
@@ -102,9 +105,7 @@ class Periods(Items[datetime]):
     async def _claim(self, number: int) -> bool | None:
         entry, claim = await self._claims.entry(self._period_ms), [number, self._claim_id]
         stored_claims = {"periods": [], "last": None} if entry is None else entry.value
-        if not isinstance(stored_claims, dict) or stored_claims.keys() != {"periods", "last"}:
-            raise ValueError(f"the map {self._claims.name!r} has other data: give the job a name of its own")
-        if any(first <= number <= last for first, last in stored_claims["periods"]):
+        if self._is_claimed(stored_claims, number):
             return bool(stored_claims["last"] == claim)
         ranges = add_period(stored_claims["periods"], number)
         # A namespace at its quota permits only values that do not grow. So pad the list to a fixed length
@@ -113,3 +114,23 @@ class Periods(Items[datetime]):
         if entry is None:
             return await self._claims.put_if_absent(self._period_ms, value) or None
         return await self._claims.replace(self._period_ms, value, revision=entry.revision) or None
+
+    def _is_claimed(self, stored_claims: Any, number: int) -> bool:
+        if not isinstance(stored_claims, dict) or stored_claims.keys() != {"periods", "last"}:
+            raise ValueError(f"the map {self._claims.name!r} has other data: give the job a name of its own")
+        return any(first <= number <= last for first, last in stored_claims["periods"])
+
+    async def _is_first_claim(self, number: int) -> bool:
+        """Whether this program's claim of period ``number`` precedes all claims of the same start time with
+        other lengths. It runs after the claim, so the later of two claims always sees the earlier."""
+        start_ms = number * self._period_ms
+        async for length_ms in self._claims.keys():
+            if type(length_ms) is not int or length_ms in (0, self._period_ms) or start_ms % length_ms:
+                continue
+            rival, rival_number = await self._claims.entry(length_ms), start_ms // length_ms
+            if rival is not None and self._is_claimed(rival.value, rival_number):
+                # An entry's revision dates only its last claim. If the order is unknown, skip the period.
+                own = await self._claims.entry(self._period_ms)
+                if own is None or rival.value["last"][0] != rival_number or rival.revision < own.revision:
+                    return False
+        return True

@@ -75,6 +75,35 @@ async def test_a_clock_that_is_set_back_repeats_no_period(node, monkeypatch):
             assert wait.cancelled_caught != is_new, now
 
 
+async def offer(periods):
+    """Returns whether the loop gets the current period."""
+    return await periods._try_claim(periods._read_clock()[0])
+
+
+@pytest.mark.interpreted
+async def test_a_job_whose_period_changes_gets_no_due_again(node, monkeypatch):
+    monkeypatch.setattr(periods_module, "time", SimpleNamespace(time=lambda: 3600 * hour + 7))
+    async with node.client() as client:
+        for hour, hours, is_new in (
+            (24, 1, True),
+            (24, 24, False),
+            (25, 1, True),
+            (25, 12, False),  # It starts at hour 24, which is no longer the last hourly claim.
+            (48, 24, True),
+            (48, 1, False),
+            (49, 1, True),  # The rest of the day is not lost.
+        ):
+            assert await offer(client.every("changed", 3600 * hours)) == is_new, (hour, hours)
+
+
+@pytest.mark.interpreted
+async def test_of_simultaneous_claims_with_different_periods_only_the_first_wins(node):
+    async with node.client() as client:
+        loops = [(client.every("race", 3600 * hours), 24 // hours) for hours in (2, 24, 1)]
+        assert [await periods._claim(number) for periods, number in loops] == [True] * 3
+        assert [await periods._try_claim(number) for periods, number in loops] == [True, False, False]
+
+
 def test_the_ranges_stay_few_and_keep_all_periods_but_not_the_way_to_a_far_one():
     random, ranges, numbers = Random(1), add_period([], 10**9), [0]
     for _ in range(500):
