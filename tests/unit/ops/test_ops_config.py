@@ -185,6 +185,8 @@ def test_a_file_that_cannot_be_read_is_named(tmp_path: Path) -> None:
         ({"cluster": "n1=127.0.0.1:1,n2=127.0.0.1:1"}, "lists 127.0.0.1:1 twice"),
         ({"cluster": ",".join(f"n{i}=127.0.0.1:{i}" for i in range(1, 66))}, "65 nodes"),
         ({"cluster": "n1=0.0.0.0:1,n2=10.0.0.2:1"}, "other nodes cannot connect to n1 at 0.0.0.0:1"),
+        ({"listen": "127.0.0.1:1", "advertise": "0.0.0.0:5"}, "they can reach, such as 127.0.0.1:5"),
+        ({"listen": "127.0.0.1:1", "advertise": "0:5"}, "clients cannot connect to --advertise 0:5"),
         ({"data": "~nosuchuser/d"}, "cannot find that home directory"),
         ({"groups": "many"}, 'expected a number without quotes, or "auto"'),
         ({"groups": 0}, "--groups 0: expected a number from 1"),
@@ -221,8 +223,6 @@ def test_a_single_node_needs_no_peer_address() -> None:
         ({"listen": "[0:0:0:0:0:0:0:0]:1"}, "[2001:db8::6]:1"),
         ({"listen": "[::ffff:0.0.0.0]:1"}, "192.0.2.4:1"),
         ({"listen": "0.0.0.0:1", "advertise": "db.example:5"}, "db.example:5"),
-        ({"listen": "0.0.0.0:1", "advertise": "0.0.0.0:5"}, "192.0.2.4:5"),
-        ({"listen": "127.0.0.1:1", "advertise": "0:5"}, "127.0.0.1:5"),
     ],
 )
 def test_clients_and_nodes_are_told_an_address_that_they_can_connect_to(
