@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import pickle
 import threading
 import time
@@ -393,6 +394,20 @@ def test_a_run_that_was_given_back_happens_once_after_a_resume(shop: Shop, when:
     shop.step(scheduler, lambda: shop.runs)
     shop.catch_up(scheduler)
     assert shop.runs == [("job", PAST)]
+
+
+def test_a_job_does_not_inherit_the_expiry_of_a_finished_jobs_entry(shop: Shop) -> None:
+    scheduler = shop.scheduler(Stepped)
+    jobs = store(scheduler)._jobs
+    scheduler.add_job("builtins:int", id="job", **ONE_OFF)
+    wait_until(lambda: store(scheduler).get_due_jobs(datetime.now(UTC)))
+    scheduler.pause()
+    wait_until(lambda: jobs.ttl("job") == math.inf)  # The scheduler has given the run back.
+    scheduler.resume()
+    shop.step(scheduler, lambda: shop.runs)
+    assert jobs.ttl("job") < math.inf
+    scheduler.add_job("builtins:int", "interval", days=1, id="job")
+    assert jobs.ttl("job") == math.inf
 
 
 @pytest.mark.parametrize("state", [STATE_PAUSED, STATE_STOPPED], ids=["paused", "waits for its jobs"])

@@ -118,6 +118,15 @@ def test_timeouts_have_djangos_meaning(cache: Cache, quorate_client: quorate.blo
     assert "key" not in cache
 
 
+@pytest.mark.parametrize("value", [1, "pickled"])
+def test_touch_without_a_timeout_ends_the_expiry(
+    cache: Cache, quorate_client: quorate.blocking.Client, value: object
+) -> None:
+    cache.set("key", value, 600)
+    assert cache.touch("key", None)
+    assert quorate_client.map("django cache").ttl(":1:key") == math.inf
+
+
 def test_a_timeout_beyond_what_the_cluster_counts_means_for_ever(cache: Cache) -> None:
     cache.set("set", 1, sys.maxsize)
     assert cache.add("added", 2, math.inf)
