@@ -37,6 +37,9 @@ EXCEPTIONS: Final[dict[str, str]] = {
     f"{_EXAMPLE}[docs/reference/commands.generated.md:5089]": (
         "The lease of `lock run` did not cover its grace period."
     ),
+    f"{_EXAMPLE}[docs/reference/cli.md:66]": "The command stored 1.10 as 1.1.",
+    "tests/cluster/test_transactions_served.py"
+    "::test_a_step_stores_json_as_it_was_typed_or_says_that_it_does_not": ('A step stored "3" as a number.'),
     **{
         f"{_DIFFERING}::test_a_node_starts_without_a_class_only_if_no_timer_or_hold_needs_it[{line}]": (
             _UNVERSIONED
