@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from quorate.ops.generators.grpc_rules import INFORMATIONAL_FIELDS, SESSION_MOVE_FIELDS
+from quorate.ops.generators.grpc_rules import SESSION_MOVE_FIELDS
 from quorate.ops.generators.model import Unsupported
 from quorate.router.languages.schema import (
     PACKAGE,
@@ -111,7 +111,7 @@ def mark_new_fields(schema: Schema, committed: Schema) -> None:
                     f"an older service would silently ignore {name}.{field.name}. Add a method instead, or "
                     f"make Go and Java check `api_version` there. If {name} is new: git restore {SCHEMA_FILE}"
                 )
-            elif field.name not in INFORMATIONAL_FIELDS:
+            else:
                 field.since = next_version
 
 
@@ -203,7 +203,7 @@ def _format_service(service: Service) -> str:
 
 
 def _field_comment(field: Field) -> str:
-    needs = f"Needs `api_version` {field.since}: an older service ignores it." if field.since else ""
+    needs = f"Needs `api_version` {field.since}: release 1.3 ignores it." if field.since else ""
     return " ".join(filter(None, (field.doc, _UNITS.get(field.type), needs)))
 
 

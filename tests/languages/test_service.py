@@ -12,8 +12,10 @@ import pytest
 import trio
 
 import quorate.blocking
+from quorate.primitives.errors import ClientClosed, Retry
 from quorate.primitives.wire.codec import decode_value
 from quorate.primitives.wire.codec import encode_value as cbor
+from quorate.shards.frontends.api.errors import describe_error
 from quorate.shards.frontends.api.messages import encode
 from quorate.shards.frontends.api.sessions import Session
 from quorate.shards.frontends.api.watches import STALL_S, STALLED_MAX
@@ -21,7 +23,7 @@ from quorate.shards.frontends.grpc.wire.status import Status
 from tests.helpers.chance import SEED
 from tests.helpers.devprocess import ROOT
 from tests.helpers.waiting import GUARD_S, wait_until
-from tests.languages.api import Api, Failed, Stream, clock, message, packed, proxy
+from tests.languages.api import CLASSES, Api, Failed, Stream, clock, message, packed, proxy
 
 pytestmark = pytest.mark.cluster
 
@@ -245,6 +247,72 @@ def test_a_step_of_two_kinds_is_refused_and_not_cut_to_one(api):
     request = encode("KvServiceTransactRequest", target=encode("KvTarget", name="k"), then=[both])
     batch = Stream(api, "Session.Batch").send(calls=[{**packed("Kv.Transact"), "request": request}])
     assert "has put and get" in results(batch, 1)[0].error.message
+
+
+@pytest.mark.parametrize("service", ["Map", "SortedMap", "Value"])
+@pytest.mark.parametrize("update", ["Replace", "CompareAndSet"])
+def test_an_infinite_time_to_live_ends_an_expiry_or_is_refused(api, service, update):
+    put, key = ("Set", {}) if service == "Value" else ("Put", {"key": cbor("k")})
+    revision = api.call(f"{service}.{put}", "p", value=cbor(1), ttl=3600, **key)
+    fields = (
+        {"value": cbor(2), "revision": revision} if update == "Replace" else {"old": cbor(1), "new": cbor(2)}
+    )
+    if service == "Value":
+        with pytest.raises(Failed, match="cannot end a value's expiry"):
+            api.call(f"Value.{update}", "p", ttl=math.inf, **fields)
+    else:
+        assert api.call(f"{service}.{update}", "p", ttl=math.inf, **fields, **key)
+        assert not api.call(f"{service}.Entry", "p", **key).HasField("expires")
+
+
+NEWER = b"\xf8\x06\x01"
+"""Field 111, which no message has."""
+
+
+def with_newer_field(name, /, **fields):
+    return CLASSES[f"quorate.v1.{name}"].FromString(encode(name, **fields) + NEWER)
+
+
+def test_a_field_of_a_later_release_is_refused_in_each_part_of_a_call(api, python):
+    target, pair = {"name": "m", "pinned": True}, {"key": cbor(1), "value": cbor(1)}
+    put = packed("Map.Put", target=target, **pair)
+    newer_put = {**put, "request": put["request"] + NEWER}
+    calls = [
+        newer_put,
+        with_newer_field("Call", **put),
+        packed("Map.Put", target=with_newer_field("MapTarget", **target), **pair),
+        packed("Map.PutMany", target=target, items=[pair, with_newer_field("KeyValuePair", **pair)]),
+        packed("Map.Get", target=target, key=cbor(1), read=with_newer_field("ReadLevel")),
+        packed("Grant.Release", target=with_newer_field("HeldTarget", held=1)),
+        packed("Client.Transact", steps=[put, newer_put]),
+        packed("Client.Transact", steps=[put, with_newer_field("Call", **put)]),
+    ]
+    batch = Stream(api, "Session.Batch").send(session=api.session)
+    errors = [results(batch.send(calls=[call]), 1)[0].error for call in calls]
+    for method in ("Map.Put", "Map.Keys", "Map.Watch", "Queue.Take", "Log.Consume", "Session.Batch"):
+        stream = Stream(api, method)
+        api.grpc.send(stream.number, NEWER)
+        api.socket.sendall(api.grpc.take())
+        with pytest.raises(Failed) as failed:
+            next(stream)
+        errors.append(failed.value.error)
+    for error in errors:
+        assert (error.kind, error.retry) == ("UpgradeNeeded", "safe") and "field 111 of" in error.message
+    assert not python.map("m", pinned=True).exists()
+
+
+def test_a_ping_may_have_a_field_of_a_later_release(address):
+    with Api(address) as api:
+        pings = Stream(api, "Session.Open")
+        api.grpc.send(pings.number, encode("SessionServiceOpenRequest", clock=1) + NEWER)
+        assert next(pings.send(close=True)).session
+
+
+def test_a_bulk_call_that_loses_its_session_after_a_part_stays_ambiguous():
+    error = ClientClosed()
+    assert describe_error(error)["retry"] == "safe"
+    error.retry = Retry.AMBIGUOUS
+    assert describe_error(error)["retry"] == "ambiguous"
 
 
 def test_a_deposed_leader_hears_it_without_a_ping_and_leads_until_its_release(api, python):

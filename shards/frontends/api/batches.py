@@ -28,10 +28,10 @@ from typing import Any, Final
 
 import trio
 
-from quorate.primitives.errors import Overloaded, Unavailable
+from quorate.primitives.errors import Overloaded, Unavailable, UpgradeNeeded
 from quorate.shards.frontends.api.errors import EXPECTED_ERRORS, cancelled, describe_error
 from quorate.shards.frontends.api.invoking import Invoker, unary_invoker_of
-from quorate.shards.frontends.api.messages import class_of
+from quorate.shards.frontends.api.messages import check_fields, class_of, parser_of
 from quorate.shards.frontends.api.sessions import Session
 from quorate.shards.frontends.grpc.methods import UNREAD_BYTES_MAX, Exchange
 from quorate.shards.frontends.grpc.rereading import ReadRepeater
@@ -50,7 +50,7 @@ POLL_S: Final = 0.01
 an event would add work to every call."""
 STOPPING: Final = "the node is about to stop"
 _REPEAT: Final = describe_error(Unavailable(STOPPING))
-Request: Final = class_of("SessionServiceBatchRequest")
+parse_request: Final = parser_of("SessionServiceBatchRequest")
 _Response: Final = class_of("SessionServiceBatchResponse")
 _Result = tuple[int, bytes, dict[str, Any] | None]
 """A call's id, its encoded response, and its error fields (None if it succeeded)."""
@@ -149,13 +149,13 @@ class Batch:
                     await self._exchange.wait_drained()
                 queued_before, self._has_had_calls = len(self._queued), True
                 for call in request.calls[start : start + SLICE_CALLS]:
-                    self._accept_call(call.id, call.method, call.request)
+                    self._accept_call(call)
                 added = len(self._queued) - queued_before
                 for _ in range(added - len(self._idle_workers.unpark(count=added))):
                     nursery.start_soon(self._run_worker)
             if (data := await self._exchange.receive()) is None:
                 break
-            request = Request.FromString(data)
+            request = parse_request(data)
         self._has_input_ended = True
         # A program may open a stream without calls just to probe a load balancer. Closing such a stream does
         # not start a move of the session, so it need not wait for withdrawals.
@@ -163,7 +163,8 @@ class Batch:
             self.leave()
         self._sender.unpark()
 
-    def _accept_call(self, id: int, path: str, request: bytes) -> None:
+    def _accept_call(self, message: Any) -> None:
+        id, path, request = message.id, message.method, message.request
         call = self._calls.get(id)
         if not path:
             if call is not None:
@@ -176,10 +177,11 @@ class Batch:
             self._answer(id, b"", _REPEAT)
             return
         try:
+            check_fields(message)
             invoker = unary_invoker_of(path)
             if self._bytes >= invoker.adjust_limit(BYTES_MAX):
                 raise Overloaded(f"{len(self._calls)} calls are in progress on this stream; wait for some")
-        except (ValueError, Overloaded) as error:
+        except (ValueError, Overloaded, UpgradeNeeded) as error:
             self._answer(id, b"", describe_error(error))
             return
         call = self._calls[id] = _Call(id, invoker, request)

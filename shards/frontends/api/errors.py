@@ -78,12 +78,13 @@ def cancelled(*, is_undone: bool, outage: str = "") -> dict[str, Any]:
 def describe_error(error: BaseException) -> dict[str, Any]:
     """Converts an exception to the fields of the API's ``Error`` message."""
     text = str(error).removesuffix(TYPE_ADVICE)[:TEXT_CHARS_MAX]  # That advice is only for Python users.
-    if isinstance(error, ClientClosed):  # The call was not sent.
-        return {"kind": "SessionLost", "message": _NO_SESSION, "retry": Retry.SAFE}
+    # A bulk call may have stored a part before it lost its session.
+    retry = Retry.AMBIGUOUS if getattr(error, "retry", None) == Retry.AMBIGUOUS else Retry.SAFE
+    if isinstance(error, ClientClosed):
+        return {"kind": "SessionLost", "message": _NO_SESSION, "retry": retry}
     if isinstance(error, PermissionDenied) and text.startswith(SUPERSEDED.decode()):
         # The session has moved, but this stream at its previous node is still open. The program continues the
         # stream at the new node.
-        retry = Retry.AMBIGUOUS if error.retry == Retry.AMBIGUOUS else Retry.SAFE
         return {"kind": "SessionLost", "message": text, "retry": retry}
     if isinstance(error, LookupError):
         return {"kind": "NotFound", "message": f"not found: {text}", "retry": Retry.NEVER}

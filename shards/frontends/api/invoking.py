@@ -14,7 +14,14 @@ from quorate.primitives.wire.transaction_records import CALLS_MAX
 from quorate.router.client.client import Client
 from quorate.router.languages.schema import RETIRED_METHODS, Method, Service
 from quorate.shards.frontends.api.errors import describe_error
-from quorate.shards.frontends.api.messages import ABSENT, SCHEMA, class_of, field_writer, fields_reader
+from quorate.shards.frontends.api.messages import (
+    ABSENT,
+    SCHEMA,
+    class_of,
+    field_writer,
+    fields_reader,
+    parser_of,
+)
 from quorate.shards.frontends.api.sessions import Session, Unsettled
 
 HANDLES_MAX: Final = 4096
@@ -56,10 +63,10 @@ class Invoker:
         self._is_holder_call: Final = method.name == "complete_many" or (
             method.kind == "plain" and (service.target == "HeldTarget" or service.name == "KvLease")
         )
-        self.parse: Final[Callable[[bytes], Any]] = class_of(method.request).FromString
+        self.parse: Final = parser_of(method.request)
         self.arguments: Final = fields_reader(read_arguments)
         self._service: Final = service
-        self._parse_target: Final = class_of(service.target).FromString
+        self._parse_target: Final = parser_of(service.target)
         self._response_class: Final = class_of(method.response)
         self._write_result: Final = None if result is None else field_writer(result)
         self._returns_bool: Final = result is not None and result.type == "bool"
@@ -238,6 +245,22 @@ async def _complete_many(session: Session, complete: BoundMethod, tasks: list[in
     return [task is not None and next(completed) for task in grants]
 
 
+def _update_entry(session: Session, update: BoundMethod, **arguments: Any) -> Awaitable[Any]:
+    """An infinite time to live arrives as None, which an update in Python takes for no option at all."""
+    if arguments.get("ttl", ABSENT) is None:
+        arguments.setdefault("keep_lifetime", False)
+    return update(**arguments)
+
+
+def _update_value(session: Session, update: BoundMethod, **arguments: Any) -> Awaitable[Any]:
+    if arguments.get("ttl", ABSENT) is None:
+        raise ValueError(
+            "an update cannot end a value's expiry: leave the infinite time to live out, or use a "
+            "transaction with the steps check and set"
+        )
+    return update(**arguments)
+
+
 def _lease_key(lease: Any) -> tuple[str, str, int]:
     return lease._ref.namespace, lease._ref.name, lease.token
 
@@ -262,6 +285,12 @@ _ADAPTERS: Final[dict[str, BoundMethod]] = {
     "delete": _delete,
     "delete_namespace": _delete,
     "WorkQueue.complete_many": _complete_many,
+    "Map.replace": _update_entry,
+    "Map.compare_and_set": _update_entry,
+    "SortedMap.replace": _update_entry,
+    "SortedMap.compare_and_set": _update_entry,
+    "Value.replace": _update_value,
+    "Value.compare_and_set": _update_value,
     "Kv.grant": _grant,
     "KvLease.revoke": _revoke,
     "Membership.acknowledge": lambda _, call, message, **more: call(Message(message, None), **more),

@@ -10,8 +10,9 @@ from importlib import import_module
 from typing import Any, Final, Protocol
 
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
+from google.protobuf.unknown_fields import UnknownFieldSet
 
-from quorate.primitives.errors import TooLarge
+from quorate.primitives.errors import TooLarge, UpgradeNeeded
 from quorate.primitives.handles.handle import LINEARIZABLE, SEQUENTIAL, Causal, ReadLevel, Stale
 from quorate.primitives.handles.holding import Held
 from quorate.primitives.wire.codec import decode_foreign, encode_value
@@ -119,6 +120,23 @@ def _lazy_converter(make: Callable[[str], Callable[..., Any]], name: str) -> Cal
 # --- From messages ------------------------------------------------------------------------------------
 
 
+def check_fields(message: Any) -> Any:
+    """Returns ``message``, or raises UpgradeNeeded if it has a field that this release lacks. Such a field
+    may change what the call means. Nested messages need a check of their own."""
+    if unknown := UnknownFieldSet(message):
+        raise UpgradeNeeded(
+            f"this proxy or node does not know field {unknown[0].field_number} of {message.DESCRIPTOR.name}, "
+            "so it did not run the call: upgrade it, or leave the field out"
+        )
+    return message
+
+
+def parser_of(name: str) -> Callable[[bytes], Any]:
+    """Returns a function that parses the API message called ``name``, and refuses unknown fields in it."""
+    parse = class_of(name).FromString
+    return lambda data: check_fields(parse(data))
+
+
 def fields_reader(fields: Sequence[Field]) -> Callable[[Any], dict[str, Any]]:
     """Returns a function that converts these fields of a message to keyword arguments."""
     steps = [
@@ -160,7 +178,11 @@ def _field_reader(field: Field) -> Read:
 @cache
 def _message_reader(name: str) -> Read:
     definition = SCHEMA.messages[name]
-    read = fields_reader(definition.fields)
+    read_fields = fields_reader(definition.fields)
+
+    def read(message: Any) -> dict[str, Any]:
+        return read_fields(check_fields(message))
+
     if name == "ReadLevel":
         return lambda message: _make_read_level(**read(message))
     if definition.role == "pair":
