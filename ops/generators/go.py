@@ -369,7 +369,7 @@ class _Writer:
             reader = f"&method{service.name}_{to_pascal_case(comparison.reader.name)}"
             parts.append(
                 f"compares: &comparison{{{reader}, {comparison.within}, "
-                f"{comparison.key}, {comparison.value}}}"
+                f"{comparison.key}, {comparison.value}, {comparison.updated}, {comparison.revision}}}"
             )
         return f"var method{service.name}_{to_pascal_case(method.name)} = method{{{', '.join(parts)}}}\n"
 

@@ -50,7 +50,7 @@ PYTHON_ONLY_ARGUMENTS: Final = frozenset(
 ``default``, the gRPC API leaves the result field absent."""
 INFORMATIONAL_FIELDS: Final = ("error",)
 """Optional text fields that are only for human readers, and so must never make a call fail. Clients fix their
-encoding and truncate them, and an older service may ignore them."""
+encoding and truncate them."""
 SESSION_MOVE_FIELDS: Final = (
     "secret",
     "generation",
@@ -115,7 +115,6 @@ RESERVED_NAMES: Final = frozenset(
 """Words that the API, Go or Java reserves. The generator rejects an argument with one of these names."""
 SPLITTABLE_METHODS: Final = frozenset(
     {
-        "get_many",
         "put_many",
         "add_many",
         "add_all",
@@ -127,7 +126,8 @@ SPLITTABLE_METHODS: Final = frozenset(
         "complete_many",
     }
 )
-"""Methods whose list argument a client may split over several requests, since they are not atomic anyway."""
+"""Methods whose list argument a client may split over several requests, since they are not atomic anyway.
+``get_many`` is not among them, because it shows all keys at one moment."""
 
 COMPARING_METHODS: Final = {
     "Map.compare_and_set": "get",
@@ -144,6 +144,9 @@ COMPARING_METHODS: Final = {
 """Methods that compare stored values with a given value, each mapped to the method that reads the stored
 values. The service compares bytes, but different bytes can decode to the same value of the client's type. So
 the client also reads the stored values and compares them itself."""
+REPLACING_METHODS: Final = ("Map.replace", "SortedMap.replace", "Value.replace", "Kv.replace", "Tree.set")
+"""Methods that replace the value with a given revision. The client first reads it with ``entry``, to keep the
+fields that the program's type lacks."""
 RELEASING_METHODS: Final = frozenset({"release", "resign", "leave"})
 """Methods that release a grant, such as a held lock. They are idempotent: a repeated call also reports
 success."""
@@ -500,8 +503,8 @@ MESSAGES: Final = (
                 "int",
                 doc=(
                     "Some request fields name the `api_version` that they need. A service with a lower one "
-                    "ignores them and still runs the call, so check this first. All other fields need "
-                    f"{API_VERSION_MIN}, the version of release 1.3."
+                    "refuses the call, but release 1.3 runs it without them, so check this first. All other "
+                    f"fields need {API_VERSION_MIN}, the version of release 1.3."
                 ),
             ),
             Field("is_movable", "bool", doc="Any node can take the session over. That needs a `secret`."),
@@ -591,8 +594,8 @@ def is_resent(schema: Schema, service: Service, method: Method) -> bool:
 
 
 class Comparison(NamedTuple):
-    """For a method in ``COMPARING_METHODS``: the method that reads the stored values, and the request's field
-    numbers for the key and the expected value."""
+    """For a method in ``COMPARING_METHODS`` or ``REPLACING_METHODS``: the method that reads the stored
+    values, and the field numbers of the request."""
 
     reader: Method
     within: int
@@ -602,12 +605,18 @@ class Comparison(NamedTuple):
     """The field number of the key; 0 if there is no key. In the request of the ``reader`` method, the key
     always comes directly after the ``target`` field."""
     value: int
+    """The field number of the expected value. For a replacing method, that of the new value."""
+    updated: int
+    """The field number of the value that replaces the expected one; 0 if there is none."""
+    revision: int
+    """For a replacing method, the field number of the expected revision; otherwise 0."""
 
 
 def find_comparison(schema: Schema, service: Service, method: Method) -> Comparison | None:
-    """Returns the reader and the field numbers for a method in ``COMPARING_METHODS``, or None for any other
+    """Returns the reader and the field numbers for a comparing or replacing method, or None for any other
     method."""
-    reader = COMPARING_METHODS.get(f"{service.name}.{method.name}")
+    is_replacing = f"{service.name}.{method.name}" in REPLACING_METHODS
+    reader = "entry" if is_replacing else COMPARING_METHODS.get(f"{service.name}.{method.name}")
     if reader is None:
         return None
     fields = schema.messages[method.request].fields
@@ -616,6 +625,8 @@ def find_comparison(schema: Schema, service: Service, method: Method) -> Compari
     return Comparison(
         next(one for one in service.methods if one.name == reader),
         checks.number if checks else 0,
-        numbers.get("key", 0),
+        numbers.get("key") or numbers.get("path", 0),
         numbers.get("old") or numbers["value"],
+        numbers.get("new", 0),
+        numbers["revision"] if is_replacing else 0,
     )

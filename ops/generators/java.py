@@ -60,12 +60,18 @@ _COMPUTE_TEMPLATE: Final = """\
 /**
  * Stores the function's result, and returns it. The function gets the present value, or null if there is
  * none. If another client writes meanwhile, it is called again. The options are those of {@code replace}.
+ *
+ * <p>The entry keeps the stored fields that the class lacks, and its lifetime unless an option names another.
+ * Throws InvalidArgumentException if such a field is in a list or set that has changed and is not empty.
  */
 public V compute(%sUnaryOperator<V> function, Option... options) {
     long deadline = Clock.deadline(new Options("compute", options).take("timeout", Codec.SECONDS));
+    var raw = new %s;
     while (true) {
-        var old = entry(%sOptions.until(deadline, Option.read(ReadLevel.LINEARIZABLE))).orElse(null);
-        V value = function.apply(old == null ? null : old.value());
+        var old = raw.entry(%sOptions.until(deadline, Option.read(ReadLevel.LINEARIZABLE))).orElse(null);
+        V value = function.apply(old == null ? null : v.decode(old.value()));
+        byte[] data = (byte[]) v.write().apply(value);
+        if (old != null) data = UnknownFields.keep(v, old.value(), data);
         var rest = Options.until(deadline, options);
         if (%s) {
             return value;
@@ -73,15 +79,22 @@ public V compute(%sUnaryOperator<V> function, Option... options) {
     }
 }
 """
-_MAP_COMPUTE: Final = _COMPUTE_TEMPLATE % (
-    "K key, ",
-    "key, ",
-    "old == null ? putIfAbsent(key, value, rest) : replace(key, value, old.revision(), rest)",
+_MAP_WRITE: Final = (
+    "old == null ? raw.putIfAbsent(key, data, rest) : raw.replace(key, data, old.revision(), rest)"
 )
 HANDWRITTEN_METHODS: Final = {
-    "Map": _MAP_COMPUTE,
-    "SortedMap": _MAP_COMPUTE,
-    "Value": _COMPUTE_TEMPLATE % ("", "", "replace(value, old == null ? 0 : old.revision(), rest)"),
+    **{
+        name: _COMPUTE_TEMPLATE
+        % ("K key, ", f"Distributed{name}<>(target, k, Codec.BYTES)", "key, ", _MAP_WRITE)
+        for name in ("Map", "SortedMap")
+    },
+    "Value": _COMPUTE_TEMPLATE
+    % (
+        "",
+        "DistributedValue<>(target, Codec.BYTES)",
+        "",
+        "raw.replace(data, old == null ? 0 : old.revision(), rest)",
+    ),
     "WorkQueue": """\
 /**
  * Takes one task after another, until an interrupt or an error ends that with an exception. It outlasts lost
@@ -450,7 +463,8 @@ class _Writer:
             lists = str(comparison.reader.kind == "listing").lower()
             reader = f'new Comparison.Reader("{service.path(comparison.reader)}", {level.number}, {lists})'
             chain.append(
-                f".compares(v, {comparison.within}, {comparison.key}, {comparison.value},\n        {reader})"
+                f".compares(v, {comparison.within}, {comparison.key}, {comparison.value}, "
+                f"{comparison.updated}, {comparison.revision},\n        {reader})"
             )
         if service.target == "HeldTarget":
             chain += [

@@ -57,3 +57,12 @@ def test_generated_values_come_back_and_their_sets_have_the_order_of_python(prog
 
 def test_losses_and_coercions_are_refused_but_no_ordinary_class_or_old_form(program):
     program("ValueRules")
+
+
+@pytest.mark.parametrize("kept", ["fields", "revisions", "lifetimes"])
+def test_an_update_keeps_what_it_does_not_name(program, kept):
+    program("ValueUpdates", kept)
+
+
+def test_a_split_call_that_has_stored_a_part_is_ambiguous(program):
+    program("ValueUpdates", "parts")

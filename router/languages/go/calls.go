@@ -1,7 +1,6 @@
 package quorate
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"reflect"
@@ -54,7 +53,7 @@ type method struct {
 	since map[string]int64 // The API version of each option that is newer than the method.
 }
 
-// requirement is the API version that an option needs. An older service would silently ignore the option.
+// requirement is the API version that an option needs. Release 1.3 would silently ignore the option.
 type requirement struct {
 	apiVersion   int64
 	option, path string
@@ -178,7 +177,7 @@ func newStep[T any](h *handle, m *method, options []Option, get func(field, *T))
 		return o.name == WithDelay(0).name && o.value != Forever
 	})
 	if m.compares != nil {
-		s.types = map[string]reflect.Type{}
+		s.types, s.replaces = map[string]reflect.Type{}, m.compares.revision != 0
 	}
 	if h.lease != nil {
 		s.leases = []*Lease{h.lease}
@@ -245,7 +244,7 @@ func (s *Step[T]) call(ctx context.Context, data []byte) error {
 			return tooLarge(p.data)
 		}
 	}
-	var firstErr error
+	var firstErr *Error
 	for _, p := range parts {
 		from, response, err := s.send(ctx, p.data)
 		if err == nil && s.method.holds {
@@ -255,6 +254,8 @@ func (s *Step[T]) call(ctx context.Context, data []byte) error {
 			s.decode(from, response)
 		} else if _, isBool := any(&s.result).(*bool); isBool && err == errUnsent {
 			break // A call that returns a bool returns false if its grant has ended.
+		} else if firstErr != nil && (err == nil || err.Retry == RetryAmbiguous) {
+			firstErr.Retry = RetryAmbiguous // A call that ends grants has continued after the failed part.
 		} else if firstErr == nil {
 			e := *err
 			if p.before > 0 && !s.method.reads {
@@ -270,7 +271,10 @@ func (s *Step[T]) call(ctx context.Context, data []byte) error {
 			}
 		}
 	}
-	return cmp.Or(firstErr, s.outcome.err)
+	if firstErr != nil {
+		return firstErr
+	}
+	return s.outcome.err
 }
 
 func tooLarge(data []byte) error {

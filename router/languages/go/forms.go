@@ -13,13 +13,19 @@ import (
 // its value reads the candidates, and tries again with the bytes of one that decodes to the same value.
 // A transaction cannot be tried twice, so it reads them first.
 
-const readerKey = 2 // The field number of the key in the request that reads the candidates.
+const (
+	readerKey                 = 2    // The field number of the key in the request that reads the candidates.
+	entryValue, entryRevision = 1, 2 // Field numbers of an [Entry], and of a [KVEntry].
+)
 
 // comparison says where a request has the values that it looks for.
 type comparison struct {
 	reader *method // The method that reads the candidates.
 	// Field numbers. If within is not 0, it is a list, and key and value are fields of each of its members.
 	within, key, value int
+	updated            int // The field number of the value that replaces the one found; 0 if there is none.
+	// If this field number is not 0, the call looks for a revision instead, and value replaces the one found.
+	revision int
 }
 
 // hasOtherForms reports whether an equal value may be stored with other bytes. A program that reads values as
@@ -61,14 +67,26 @@ func normalize(typ reflect.Type, data Raw) Raw {
 }
 
 // withStoredForms returns a copy of the request in which each value that it looks for is replaced by a stored
-// form of that value. If tried is not nil, it skips the forms in tried, and adds the ones that it finds.
+// form of that value. A value that replaces it gets the stored fields that the program's type lacks. If tried
+// is not nil, it skips the forms in tried, and adds the ones that it finds.
 func (r *request) withStoredForms(ctx context.Context, tried map[string]bool) ([]byte, error) {
 	var firstErr firstError
 	replace := func(message []byte) []byte {
-		return replaceFields(message, r.method.compares.value, func(expected []byte) []byte {
-			stored, err := r.findStoredForm(ctx, fieldOf(message, r.method.compares.key), expected, tried)
+		numbers := r.method.compares
+		expected := fieldOf(message, numbers.value)
+		find := r.findStoredForm
+		if numbers.revision != 0 {
+			find = r.withUnknownFields
+		}
+		stored, err := find(ctx, fieldOf(message, numbers.key), expected, tried)
+		if firstErr.fail(err); bytes.Equal(stored, expected) {
+			return message
+		}
+		message = replaceFields(message, numbers.value, func([]byte) []byte { return stored })
+		return replaceFields(message, numbers.updated, func(updated []byte) []byte {
+			updated, err := keepUnknown(r.types[string(expected)], stored, updated)
 			firstErr.fail(err)
-			return stored
+			return updated
 		})
 	}
 	var data []byte
@@ -91,16 +109,9 @@ func (r *request) findStoredForm(ctx context.Context, key, expected Raw, tried m
 	if wanted == nil {
 		return expected, nil
 	}
-	target := &handle{link: r.link, target: fieldOf(r.data, firstField)}
-	candidates := newStep(target, r.method.compares.reader, []Option{Linearizable()}, getBytes)
-	if key != nil {
-		putBytes(&candidates.writer, readerKey, key)
-	}
-	for stored, err := range candidates.list(ctx) {
-		if e, ok := errors.AsType[*Error](err); ok && e.Kind == ErrSessionLost {
-			return expected, failure(e.Kind, RetrySafe, e.Message, nil) // Only the read was cut off.
-		} else if err != nil {
-			return expected, err
+	for stored, err := range r.candidates(key).list(ctx) {
+		if err != nil {
+			return expected, readFailure(err)
 		} else if tried[string(stored)] || bytes.Equal(stored, expected) {
 			continue
 		}
@@ -114,10 +125,44 @@ func (r *request) findStoredForm(ctx context.Context, key, expected Raw, tried m
 	return expected, nil
 }
 
+// withUnknownFields returns the value that replaces a revision, with the fields of that revision that the
+// value's type lacks.
+func (r *request) withUnknownFields(ctx context.Context, key, value Raw, _ map[string]bool) (Raw, error) {
+	typ, revision := r.types[string(value)], numberOf(r.data, r.method.compares.revision)
+	if revision == 0 || typ == nil {
+		return value, nil
+	}
+	entry, err := r.candidates(key).run(ctx)
+	if err != nil {
+		return value, readFailure(err)
+	}
+	stored := fieldOf(entry, entryValue)
+	if numberOf(entry, entryRevision) != revision || normalize(typ, stored) == nil {
+		return value, nil // The call will change nothing, or it repairs a value of another type.
+	}
+	return keepUnknown(typ, stored, value)
+}
+
+func (r *request) candidates(key Raw) *Step[[]byte] {
+	target := &handle{link: r.link, target: fieldOf(r.data, firstField)}
+	s := newStep(target, r.method.compares.reader, []Option{Linearizable()}, getBytes)
+	if key != nil {
+		putBytes(&s.writer, readerKey, key)
+	}
+	return s
+}
+
+func readFailure(err error) error {
+	if e, ok := errors.AsType[*Error](err); ok && e.Kind == ErrSessionLost {
+		return failure(e.Kind, RetrySafe, e.Message, nil) // Only the read was cut off.
+	}
+	return err
+}
+
 // compare makes a call that looks for a value, and also tries the other stored forms of that value.
 func (s *Step[T]) compare(ctx context.Context) (err error) {
 	data, tried := s.data, map[string]bool{}
-	if s.method.compares.within != 0 {
+	if s.method.compares.within != 0 || s.method.compares.revision != 0 {
 		if data, err = s.withStoredForms(ctx, nil); err != nil {
 			return err
 		}
@@ -155,11 +200,16 @@ func replaceFields(message []byte, n int, change func([]byte) []byte) []byte {
 }
 
 // fieldOf returns the bytes of the field n, or nil.
-func fieldOf(message []byte, n int) []byte {
+func fieldOf(message []byte, n int) []byte { return findField(message, n).data }
+
+// numberOf returns the number in the field n, or 0.
+func numberOf(message []byte, n int) uint64 { return findField(message, n).bits }
+
+func findField(message []byte, n int) field {
 	for f := new(reader).read(message); f.next(); {
 		if f.number == n {
-			return f.data
+			return f
 		}
 	}
-	return nil
+	return field{}
 }

@@ -3,6 +3,7 @@ package quorate
 import (
 	"bytes"
 	"math"
+	"reflect"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
@@ -16,7 +17,8 @@ const Forever time.Duration = math.MaxInt64
 // Position is a point in the history of a primitive. It may be stored, and given to other programs.
 type Position string
 
-// Bytes is the type for keys that are bytes: []byte is not comparable.
+// Bytes is the type for keys that are bytes: []byte is not comparable. Other keys are strings or integers, so
+// convert a UUID or a duration to one of these.
 type Bytes = cbor.ByteString
 
 // Raw is the type for values that stay in CBOR. It even accepts stored bytes that are not a valid value, and
@@ -70,6 +72,30 @@ func marshal(value any, earlierForms bool) (Raw, error) {
 	data, err := values.Encode(value, earlierForms)
 	if err != nil {
 		return nil, failure(ErrInvalidArgument, RetryNever, "the value cannot be stored", err)
+	}
+	return data, nil
+}
+
+// checkOneForm refuses a key or a multimap's value whose earlier form, in which it may be stored already, is
+// not the form that all languages share. With either form, the call would miss the entries in the other.
+func checkOneForm(value any, earlier Raw) error {
+	switch value.(type) {
+	case string, int, int64, Bytes, Raw:
+		return nil
+	}
+	if shared, err := Marshal(value); err != nil || bytes.Equal(shared, earlier) {
+		return err
+	}
+	return invalid("a key, a set's element or a multimap's value cannot be a %T, which other languages "+
+		"encode differently: pass a string, an integer or Bytes, or for a value the Raw from Marshal. "+
+		`To find stored entries, see "Convert Go's keys" in docs/use/languages.md`, value)
+}
+
+// keepUnknown returns updated with the fields of stored that the type lacks.
+func keepUnknown(typ reflect.Type, stored, updated Raw) (Raw, error) {
+	data, err := values.KeepUnknown(typ, stored, updated)
+	if err != nil {
+		return nil, failure(ErrInvalidArgument, RetryNever, "the value cannot be updated", err)
 	}
 	return data, nil
 }

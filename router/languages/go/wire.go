@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"quorate/internal/values"
 )
 
 // bytesCodec lets gRPC carry messages that are encoded already.
@@ -32,8 +34,9 @@ type writer struct {
 	data         []byte
 	leases       []*Lease // The grants that the message names.
 	earlierForms bool     // The service finds the values by their bytes, so they keep their forms, as keys do.
+	replaces     bool     // The call replaces the value with a given revision.
 	// The Go types of the values that may be stored in other forms, keyed by their encoded bytes. Nil if the
-	// call compares no values.
+	// call neither compares nor replaces values.
 	types map[string]reflect.Type
 }
 
@@ -70,13 +73,18 @@ func putSeconds(w *writer, n int, value time.Duration) {
 	w.data = protowire.AppendFixed64(w.tag(n, protowire.Fixed64Type), math.Float64bits(seconds))
 }
 
-// putKey writes a key. It always uses the earlier forms, since an entry is found by the bytes of its
-// key.
-func putKey[K any](w *writer, n int, value K) { putCBOR(w, n, value, true) }
+func putKey[K any](w *writer, n int, value K) {
+	w.fail(checkOneForm(value, putCBOR(w, n, value, true)))
+}
 
 func putValue[V any](w *writer, n int, value V) {
 	data := putCBOR(w, n, value, w.earlierForms)
-	if _, isAny := any(new(V)).(*any); w.types != nil && hasOtherForms(value, isAny) {
+	if w.earlierForms && w.types == nil { // A call that compares finds a value in any form.
+		w.fail(checkOneForm(value, data))
+	}
+	if _, isAny := any(new(V)).(*any); w.replaces && values.MayLackFields(reflect.TypeFor[V]()) {
+		w.types[string(data)] = reflect.TypeFor[V]()
+	} else if !w.replaces && w.types != nil && hasOtherForms(value, isAny) {
 		w.types[string(data)] = reflect.TypeOf(value)
 	}
 }

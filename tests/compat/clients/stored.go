@@ -4,6 +4,7 @@ package main
 
 import (
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"net/netip"
 	"reflect"
@@ -109,26 +110,28 @@ func compare(client *quorate.Client) {
 		holdersOf[any](client, name).compare(read.Elem().Interface())
 		holdersOf[any](client, fmt.Sprintf("built %T", value)).compare(value)
 	}
-	compareKey(client, order.Wait)
-	compareKey(client, order.ID)
-	compareKey(client, order.Host)
-	compareKey(client, order.Color)
+	compareKey(client, order.Wait, int64(order.Wait))
+	compareKey(client, order.ID, quorate.Bytes(order.ID[:]))
+	compareKey(client, order.Host, quorate.Bytes(must(order.Host.MarshalBinary())))
+	compareKey(client, order.Color, int(order.Color))
 }
 
-func compareKey[K comparable](client *quorate.Client, key K) {
+// Such a key is refused. Listings still read it, and calls find it in the form that the manual names.
+func compareKey[K comparable](client *quorate.Client, key K, stored any) {
 	name := fmt.Sprintf("key %T", key)
 	set := quorate.SetOf[K](client, name+" set")
-	same(name+": set add", must(set.Add(ctx, key)), false)
+	_, err := set.Add(ctx, key)
+	same(name+": set add", errors.Is(err, quorate.ErrInvalidArgument), true)
 	var members []K
 	for member, err := range set.Elements(ctx) {
 		members = append(members, must(member, err))
 	}
 	same(name+": set elements", members, []K{key})
-	same(name+": set remove", must(set.Remove(ctx, key)), true)
+	same(name+": set remove", must(quorate.SetOf[any](client, name+" set").Remove(ctx, stored)), true)
 	entries := quorate.MapOf[any, any](client, name+" map")
 	multi := quorate.MultimapOf[any, any](client, name+" multimap")
-	same(name+": map compareAndSet", must(entries.CompareAndSet(ctx, key, "old", "new")), true)
-	same(name+": multimap get", must(multi.Get(ctx, key)), []any{"old"})
+	same(name+": map compareAndSet", must(entries.CompareAndSet(ctx, stored, "old", "new")), true)
+	same(name+": multimap get", must(multi.Get(ctx, stored)), []any{"old"})
 }
 
 // holders are the primitives that compare values. Each write that compares gets its own copy of the value.
@@ -171,6 +174,7 @@ func (h holders[V]) compare(it V) {
 	holds("list remove", must(h.list.Remove(ctx, it)))
 	holds("multimap contains", must(h.multi.Contains(ctx, "removed", it)))
 	holds("multimap remove", must(h.multi.Remove(ctx, "removed", it)))
-	holds("multimap put adds nothing", !must(h.multi.Put(ctx, "swapped", it)))
+	isAdded, err := h.multi.Put(ctx, "swapped", it)
+	holds("multimap put adds nothing", !isAdded && (err == nil || errors.Is(err, quorate.ErrInvalidArgument)))
 	holds("multimap count", must(h.multi.Count(ctx, "swapped")) == 1)
 }

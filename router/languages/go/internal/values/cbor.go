@@ -127,6 +127,27 @@ func contentsOf(item []byte) (count int, items []byte) {
 	return count, items
 }
 
+// entry has the items of a dict's key and value.
+type entry struct{ key, value []byte }
+
+func entriesOf(dict []byte) []entry {
+	count, rest := contentsOf(dict)
+	entries := make([]entry, count)
+	for i := range entries {
+		entries[i].key, rest = cutItem(rest)
+		entries[i].value, rest = cutItem(rest)
+	}
+	return entries
+}
+
+func dictOf(entries []entry) []byte {
+	out := appendHead(nil, cborDict, uint64(len(entries)))
+	for _, e := range entries {
+		out = append(append(out, e.key...), e.value...)
+	}
+	return out
+}
+
 // stringOf returns the bytes of a text or a byte string.
 func stringOf(item []byte) (content []byte) {
 	_, rest := cutHead(item)

@@ -351,11 +351,8 @@ func keysOf(dict []byte) (keys []string) {
 	if majorOf(dict) != cborDict {
 		return nil
 	}
-	for count, rest := contentsOf(dict); count > 0; count-- {
-		var key []byte
-		key, rest = cutItem(rest)
-		_, rest = cutItem(rest)
-		text, _ := textOf(key)
+	for _, e := range entriesOf(dict) {
+		text, _ := textOf(e.key)
 		keys = append(keys, string(text))
 	}
 	return keys

@@ -97,19 +97,19 @@ final class Call implements Order.Entrant {
     private void prepare(int index) {
         if (index == request.comparisons.size() || !request.comparisons.get(index).isFirst())
             link.submit(this);
-        else search(request.comparisons.get(index), form -> prepare(index + 1));
+        else search(request.comparisons.get(index), match -> prepare(index + 1));
     }
 
     /** Puts a stored form of the value into the request. {@code then} gets it, or null if there is none. */
-    private void search(Comparison sought, Consumer<byte[]> then) {
+    private void search(Comparison sought, Consumer<Comparison.Match> then) {
         var search = sought.find(Set.copyOf(tried));
         outcome.thenRun(() -> search.cancel(false));
-        search.whenCompleteAsync((form, error) -> {
+        search.whenCompleteAsync((match, error) -> {
             if (outcome.isDone()) return;
             if (error == null) {
-                if (form != null) rewritten = sought.replace(bytes(), form);
+                if (match != null) rewritten = sought.replace(bytes(), match);
                 if (isTooLarge(bytes())) finish(tooLarge());
-                else then.accept(form);
+                else then.accept(match);
             } else if (error instanceof QuorateException failure) {
                 // Only the read was cut off.
                 if (failure.retry == Retry.AMBIGUOUS) failure.retry = Retry.SAFE;
@@ -120,11 +120,11 @@ final class Call implements Order.Entrant {
         }, link.loop);
     }
 
-    private void retry(byte[] form) {
-        if (form == null) {
+    private void retry(Comparison.Match match) {
+        if (match == null) {
             finish(null);
         } else {
-            tried.add(ByteBuffer.wrap(form));
+            tried.add(ByteBuffer.wrap(match.form()));
             link.submit(this);
         }
     }

@@ -6,7 +6,9 @@ import java.io.ByteArrayOutputStream;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Comparator;
+import java.util.LinkedHashMap;
 import java.util.List;
+import java.util.Map;
 
 /** An item of well-formed CBOR, from {@code start} to {@code end}. A dict's parts are keys and values. */
 record Cbor(byte[] data, int start, int end, long number, List<Cbor> parts) {
@@ -50,6 +52,29 @@ record Cbor(byte[] data, int start, int end, long number, List<Cbor> parts) {
 
     private boolean hasFraction() {
         return kind() == TAG && number == 4 || parts.stream().anyMatch(part -> part.hasFraction());
+    }
+
+    boolean isDict() { return kind() == DICT; }
+
+    byte[] bytes() { return Arrays.copyOfRange(data, start, end); }
+
+    /** Returns a dict's values by their keys, in order. */
+    Map<String, Cbor> entries() {
+        var entries = new LinkedHashMap<String, Cbor>();
+        for (int i = 0; isDict() && i < parts.size(); i += 2) {
+            entries.put(new String(parts.get(i).content(), UTF_8), parts.get(i + 1));
+        }
+        return entries;
+    }
+
+    static byte[] dict(Map<String, byte[]> entries) {
+        var out = new ByteArrayOutputStream();
+        writeHead(out, DICT, entries.size());
+        entries.forEach((key, value) -> {
+            writeString(out, TEXT, key.getBytes(UTF_8));
+            out.writeBytes(value);
+        });
+        return out.toByteArray();
     }
 
     private int kind() { return (data[start] & 0xff) >> 5; }

@@ -5,13 +5,18 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import java.time.Duration;
 import java.util.AbstractMap;
 import java.util.Map;
+import java.util.Set;
 import java.util.function.BiFunction;
 import java.util.function.Function;
 
 /**
  * Encodes and decodes a protobuf field. Its raw value is a Long, a Double or bytes, or null if it is absent.
+ *
+ * @param unknownNames for a stored value, returns the names of its fields that the program's classes lack
  */
-record Codec<T>(Function<T, Object> write, BiFunction<Object, Fields, T> read) {
+record Codec<T>(
+    Function<T, Object> write, BiFunction<Object, Fields, T> read, Function<byte[], Set<String>> unknownNames
+) {
     static final Codec<Long> INT = new Codec<>(it -> it, (it, in) -> it == null ? 0 : (Long) it);
     static final Codec<Boolean> BOOL = INT.as(it -> it ? 1L : 0L, it -> it != 0);
     static final Codec<byte[]> BYTES =
@@ -32,6 +37,13 @@ record Codec<T>(Function<T, Object> write, BiFunction<Object, Fields, T> read) {
     static final Codec<Held> HELD = new Codec<>(it -> it.session.isOver ? 0 : it.number, null);
     static final Codec<Fields> FIELDS = message(Fields::addAll, in -> in);
     static final Codec<QuorateException> ERROR = message(null, QuorateException::of);
+
+    Codec(Function<T, Object> write, BiFunction<Object, Fields, T> read) {
+        this(write, read, it -> Set.of());
+    }
+
+    /** Reads a stored value, or throws UnreadableException. */
+    T decode(byte[] data) { return new Fields().decode(in -> read.apply(data, in)); }
 
     /**
      * Encodes a text, and rejects half a surrogate pair. {@code getBytes} alone would turn that into a

@@ -21,7 +21,7 @@ final class Request {
     /** One request on the wire, and how many members of a divided list came before it. */
     record Part(byte[] bytes, int before) {}
 
-    /** The API version that an option needs. An older service would silently ignore the option. */
+    /** The API version that an option needs. Release 1.3 would silently ignore the option. */
     record Requirement(int apiVersion, String option, String path) {
         static final Requirement NONE = new Requirement(0, "", "");
 
@@ -151,9 +151,14 @@ final class Request {
     /**
      * Records the values that the call looks for. Call it after all fields are set. The int arguments are
      * field numbers. Unless {@code list} is 0, the key and the value are fields of each member of that list.
+     * {@code updated} is the value that replaces the one found, or 0. Unless {@code revision} is 0, the call
+     * looks for that revision instead, and the value replaces it.
      */
-    Request compares(Codec<?> codec, int list, int key, int value, Comparison.Reader reader) {
-        if (list == 0 && Comparison.hasOneForm(sought)) return this;
+    Request compares(
+        Codec<?> codec, int list, int key, int value, int updated, int revision, Comparison.Reader reader
+    ) {
+        long replaced = fields.one(revision, Codec.INT);
+        if (list == 0 && Comparison.hasOneForm(sought) || revision != 0 && replaced == 0) return this;
         var messages = list == 0 ? List.of(fields) : fields.list(list, Codec.FIELDS);
         for (int i = 0; i < messages.size(); i++) {
             byte[] expected = messages.get(i).optional(value, Codec.BYTES);
@@ -161,7 +166,10 @@ final class Request {
             var field = new Comparison.Place(value, 0);
             var path = list == 0 ? List.of(field) : List.of(new Comparison.Place(list, i), field);
             byte[] keyBytes = messages.get(i).optional(key, Codec.BYTES);
-            comparisons.add(new Comparison(target, reader, keyBytes, codec, expected, path, list != 0));
+            boolean isFirst = list != 0 || replaced != 0;
+            var update = updated == 0 ? null : new Comparison.Update(updated, (byte[]) fields.raw(updated));
+            comparisons.add(new Comparison(
+                target, reader, keyBytes, codec, expected, path, update, replaced, isFirst));
             if (mode != Mode.READ) turn = Order.Turn.ALONE;
         }
         return this;

@@ -19,8 +19,8 @@ import java.util.stream.Collectors;
 
 /**
  * Converts keys and values to and from the CBOR that all languages share. Its helpers are Cbor, Forms,
- * LossChecker, ReadState, Shapes, SortingSerializer, StrictDeserializer and Untyped. They use only what
- * Jackson 2.13 has, since a framework may choose the version.
+ * LossChecker, ReadState, Shapes, SortingSerializer, StrictDeserializer, UnknownFields and Untyped. They use
+ * only what Jackson 2.13 has, since a framework may choose the version.
  */
 final class Values {
     static final int DEPTH_MAX = 16;
@@ -35,6 +35,7 @@ final class Values {
         .disable(DeserializationFeature.ACCEPT_FLOAT_AS_INT)
         .enable(DeserializationFeature.FAIL_ON_NULL_FOR_PRIMITIVES).build();
     private final LossChecker losses = new LossChecker(mapper);
+    private final UnknownFields unknownFields = new UnknownFields(mapper);
 
     Values() {
         var module = new SimpleModule("quorate") {
@@ -85,7 +86,7 @@ final class Values {
                 in.note(error.because(cause));
                 return null;
             }
-        });
+        }, data -> unknownFields.namesIn(data, type));
     }
 
     private byte[] write(ObjectWriter writer, JavaType type, Object value) throws IOException {

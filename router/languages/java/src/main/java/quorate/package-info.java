@@ -60,6 +60,11 @@
  * differs on each read, such as one with a default of {@code Instant.now()}, never equals itself: update it
  * with {@code compute}.
  *
+ * <p><b>Updates</b> such as {@code compute}, {@code compareAndSet} and {@code replace} keep the stored fields
+ * that your class lacks. They drop the fields that it names in {@code JsonIgnore} or
+ * {@code JsonIgnoreProperties}. Your own deserializers and {@code JsonUnwrapped} hide unknown fields, so such
+ * a class must keep them itself.
+ *
  * <p><b>When a node fails,</b> a client that connects directly moves its session to another node. A session
  * loses its grants if it has so many that the move outlasts their lease, such as 28,000 locks on a busy host,
  * or if its node hung during a transaction across groups that acquires something. A longer session timeout
