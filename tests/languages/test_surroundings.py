@@ -94,7 +94,8 @@ def test_a_value_is_found_in_the_form_in_which_another_program_stored_it(cluster
         client.kv("kv").put("a", ann)
         client.kv("kv").put("b", {"name": "ann"})
         assert not run(program, "forms", cluster.nodes[0].grpc_address)
-        assert dict(client.map("map").items()) == {key: {"name": "bob", "age": 0} for key in "acd"}
+        bob = {"name": "bob", "age": 0}
+        assert dict(client.map("map").items()) == {"a": ann | bob, "c": ann | bob, "d": bob}
         assert list(client.list("list")) == ["no user", {"name": "ann"}]
 
 
