@@ -11,6 +11,8 @@ from typing import Final
 from quorate.primitives.errors import QuorateError
 from quorate.primitives.public import publish
 
+_SHOWN_BYTES_MAX: Final = 4096
+
 
 class Unreadable(QuorateError):
     """A stored value or key that this client cannot decode. ``data`` has its bytes.
@@ -48,6 +50,13 @@ class Unreadable(QuorateError):
         :meta private:
         """
         return Unreadable(what, self.data, self.reason, advice)
+
+    def _as_removed(self, what: str) -> Unreadable:
+        """Returns a copy for bytes that the call has removed. Its message shows them, since a program's log
+        may be all that is left of them."""
+        size = len(self.data)
+        shown = "its bytes" if size <= _SHOWN_BYTES_MAX else f"the first {_SHOWN_BYTES_MAX} of {size} bytes"
+        return self.named(what, f"it is removed; {shown}, in hex: {self.data[:_SHOWN_BYTES_MAX].hex()}")
 
 
 publish(Unreadable)

@@ -164,3 +164,20 @@ async def test_waits_that_could_never_end_are_refused(m: Map) -> None:
         await m.wait_for_change(["key"])
     with pytest.raises(ValueError, match="at least one"):
         await m.wait_for_change({})
+
+
+async def test_wait_for_finds_an_entry_that_is_removed_at_once(group: Group, m: Map) -> None:
+    port, found = LocalPort(group), []
+
+    async def wait() -> None:
+        found.append(await Map(port, "", "m", partitions=3).wait_for(["a"]))
+
+    await m.put("other", 0)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(wait)
+        await wait_all_tasks_blocked()
+        port.sends = False
+        await m.put("a", 1)
+        await m.remove("a")
+        port.open()
+    assert found == [{"a": 1}]

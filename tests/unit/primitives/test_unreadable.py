@@ -103,7 +103,7 @@ async def test_a_read_of_an_unreadable_value_names_it(port: LocalPort) -> None:
     assert await m.replace("k", 1, revision=entry.revision)
     assert await m.get("k") == 1
     await store(port, m, MapOp.PUT, [encode_key("k")])
-    with pytest.raises(Unreadable, match=r"the previous value of 'k' .*; the entry is removed"):
+    with pytest.raises(Unreadable, match=r"the previous value of 'k' .*; it is removed; its bytes, in hex: "):
         await m.pop("k")
     assert not await m.contains("k")
 
@@ -149,7 +149,7 @@ async def test_an_unreadable_value_can_be_replaced(port: LocalPort) -> None:
     with pytest.raises(Unreadable, match="value 'v'"):
         await value.get()
     assert await received(value, 1, initial=True) == [("listed", None, [BYTES], None)]
-    with pytest.raises(Unreadable, match="the new one is set"):
+    with pytest.raises(Unreadable, match=f"it is removed; its bytes, in hex: {BYTES.hex()}$"):
         await value.get_and_set(1)
     assert await value.get() == 1
 
