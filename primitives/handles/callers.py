@@ -8,7 +8,7 @@ inspection is unavailable, an exit that matches several open blocks raises Runti
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextvars import ContextVar, Token
 from types import FrameType
 from typing import Any, Final, Generic, TypeVar
@@ -68,6 +68,9 @@ wait for other clients, for example for a lock."""
 WAITERS: Final[LoopVar[set[Any]]] = LoopVar("quorate waiters")
 """The calls of a blocking client that are waiting for the current task. If the task's requests hang,
 ``call_timeout`` ends these calls."""
+RECEIVER: Final[LoopVar[Callable[[], Awaitable[None]]]] = LoopVar("quorate receiver")
+"""For a task that runs a remote program's call: a function that waits until that program shows that it is
+still there. None in any other task."""
 
 
 def give_up_if_nonblocking() -> None:

@@ -90,7 +90,7 @@ def test_a_limit_can_be_removed(client, kind, setting):
 
 
 def test_the_first_value_and_the_contents_outlast_any_number_of_changes(cluster, client):
-    client.queue("often", capacity=99).offer_many("abc")
+    client.queue("often", capacity=99).offer_many(["a", "b", "c"])
     for number in range(VALUES_MAX + 1, 0, -1):
         client.queue("often").configure(capacity=number)
     assert client.queue("often", capacity=99).size() == client.queue("often", capacity=VALUES_MAX).size() == 3

@@ -220,6 +220,18 @@ def test_calls_that_waited_at_the_previous_node_get_nothing(program, other):
     assert (lock.holder(), queue.size()) == (None, 1)
 
 
+def test_an_element_that_was_set_aside_at_the_previous_node_returns(program, other):
+    queue = other.queue(next(NAMES))
+    queue.clear()
+    of_other_tests = count_waiting(other, queue.name)
+    program.api.begin("Queue.Take", queue.name)
+    wait_until(lambda: count_waiting(other, queue.name) > of_other_tests)
+    queue.offer(1)  # The program reads nothing, so its node fetches nothing.
+    assert queue.size() == 0
+    program.move()
+    wait_until(lambda: list(queue) == [1])
+
+
 def test_entries_of_the_session_last_until_the_last_node_closes_it(program, other):
     entries = other.map(next(NAMES))
     program.call("Map.Put", entries.name, key=dumps("key"), value=dumps(1), session=True)

@@ -23,7 +23,6 @@ from quorate.primitives.types.log import machine as logops
 from quorate.primitives.types.map import machine as mapops
 from quorate.primitives.types.multimap import machine as multimap_machine
 from quorate.primitives.types.queue import machine as queueops
-from quorate.primitives.types.queue.machine import QueueMachine
 from quorate.primitives.types.set import machine as set_machine
 from quorate.primitives.types.tree import machine as tree_machine
 from quorate.primitives.types.value import machine as value_machine
@@ -227,7 +226,7 @@ def _element_delivered_and_kept(patch: Patch) -> None:
     suites=(*MACHINES, "queue"),
 )
 def _element_not_put_back(patch: Patch) -> None:
-    patch.setattr(QueueMachine, "_put_back", lambda self, ctx, index, value: None)
+    patch.setattr(queueops, "_put_back", lambda ctx, elements: None)
 
 
 @mutation(

@@ -45,6 +45,7 @@ SAMPLE: Final[dict[str, dict[str, str | int]]] = {
         "mark-behind-a-retry": "test_no_mark_follows_a_retry_that_is_not_applied_yet",
         "inherited-takes-unmarked": "test_a_new_leader_marks_the_takes_that_nobody_repeats",
     },
+    "waiting-takes": {"element-sent-to-a-waiter": 0, "unfetched-element-stays-aside": 0},
     "takeovers": {
         "takeover-unfenced": "test_programs_keep_all_grants_and_write_once_while_sessions_and_slots_move",
         "takeover-reuses-incarnations": "test_a_first_write_is_not_mistaken_for_the_previous_clients",

@@ -1,9 +1,10 @@
-"""Planted bugs in the marks on replies that no client has got."""
+"""Planted bugs in the handling of elements that no client has got."""
 
 from __future__ import annotations
 
 from quorate.primitives.host.clients.deduplication import DeduplicationTable
 from quorate.primitives.host.commands import Commands
+from quorate.primitives.types.queue import machine as queues
 from quorate.primitives.wire.records import Command, CommandBatch, Unsent
 from quorate.shards.replica.group import intake
 from quorate.shards.replica.group.undelivered import Undelivered
@@ -53,3 +54,23 @@ def _mark_behind_a_retry(patch: Patch) -> None:
 )
 def _inherited_takes_unmarked(patch: Patch) -> None:
     patch.setattr(Undelivered, "check", lambda self, numbers: None)
+
+
+@mutation(
+    "element-sent-to-a-waiter",
+    "A queue removes the element for a waiting call before its client has fetched it.",
+    rule=RULE,
+    suites=("waiting-takes",),
+)
+def _element_sent_to_a_waiter(patch: Patch) -> None:
+    patch.setitem(queues._COMMANDS, queues.Op.AWAIT, queues._take)
+
+
+@mutation(
+    "unfetched-element-stays-aside",
+    "The end of a session does not put back the elements that are set aside for it.",
+    rule=RULE,
+    suites=("waiting-takes",),
+)
+def _unfetched_element_stays_aside(patch: Patch) -> None:
+    patch.setattr(queues, "_return_aside", lambda ctx, session: False)

@@ -22,7 +22,9 @@ SEEDS = TIMES
 ALONE = Setting(groups=1, fault_ms=4000)
 
 
-@pytest.mark.parametrize("name", ["value", "set", "queue", "list", "election", "key", "presence"])
+@pytest.mark.parametrize(
+    "name", ["value", "set", "queue", "waiting-takes", "list", "election", "key", "presence"]
+)
 def test_a_primitive_holds_under_every_fault(name: str) -> None:
     calls = 0
     for seed in range(SEEDS):

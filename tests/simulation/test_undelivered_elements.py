@@ -8,6 +8,7 @@ from random import Random
 import pytest
 
 from quorate.primitives.errors import SessionLost
+from quorate.primitives.types.queue.machine import Op
 from quorate.primitives.wire.ids import GroupId
 from quorate.primitives.wire.records import Unsent, encode_unsent
 from quorate.router.slots import slot_of_name
@@ -49,9 +50,15 @@ class Scene(Stage):
         (leader,) = self.leaders()
         return self.cluster.up[leader].engine.groups[self.group]
 
+    async def take_one(self, client):
+        """Takes as a client of release 1.3 does, whose waiting calls only the marks protect."""
+        queue = client.queue(QUEUE)
+        answer = await queue._port.command(queue._ref, Op.TAKE, [], deferred=True)
+        return queue._decode_taken_element(answer.result)
+
     def take(self, count=1, client=None):
         client = client or self.inside
-        tasks = [self.begin(client, client.queue(QUEUE).take()) for _ in range(count)]
+        tasks = [self.begin(client, self.take_one(client)) for _ in range(count)]
         self.run(SETTLED_MS)
         return tasks
 
@@ -256,7 +263,7 @@ def test_an_element_returns_if_it_is_granted_after_the_client_has_ended_its_sess
     for node in scene.rest:
         scene.cluster.set_frozen(node, True)
     if not is_waiting:
-        scene.begin(scene.inside, scene.inside.queue(QUEUE).take())
+        scene.begin(scene.inside, scene.take_one(scene.inside))
     scene.begin(scene.outside, scene.outside.queue(QUEUE).offer("a"))
     scene.run(50)
     scene.inside.core.groups[scene.group].leave()
@@ -382,7 +389,7 @@ def test_an_element_returns_if_the_connection_ends_before_the_take_is_applied(is
         scene.offer("a")
     for node in scene.rest:
         scene.cluster.set_frozen(node, True)
-    scene.begin(scene.inside, scene.inside.queue(QUEUE).take())
+    scene.begin(scene.inside, scene.take_one(scene.inside))
     scene.until(lambda: any(scene.driver.applying.waiters.iter_unapplied()))
     scene.inside.die()
     scene.run(100)

@@ -7,6 +7,12 @@ the call, the element returns to its index. TAKE on an empty queue joins a wait 
 command that offers an element also delivers it to the first waiter. If the command has to skip many waiters
 of ended sessions, it stops, and a timer continues the delivery.
 
+A waiter's host may have died long ago, so an element that is sent to it may be lost. AWAIT is a TAKE without
+that risk. If it has to wait, the queue only *sets the element aside*, and answers with a ticket. The client
+exchanges the ticket for the element by FETCH. Until then the element is the queue's: it returns to its index
+on DECLINE, on a cancellation, and when the session ends. It is stored in the partition's rows, so it survives
+leader changes and slot moves. Only clients of release 1.3, and clusters at its feature level, use TAKE.
+
 CLEAR increases the lowest valid index, which hides the elements at once. A timer then removes their rows in
 batches.
 """
@@ -14,12 +20,12 @@ batches.
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from itertools import islice
 from typing import Any, Final, NamedTuple
 
 from quorate.primitives.errors import Code, InvariantViolation
-from quorate.primitives.levels import LEVEL_OF_LASTING_NUMBERS
+from quorate.primitives.levels import LEVEL_OF_LASTING_NUMBERS, LEVEL_OF_RECEIPTS
 from quorate.primitives.replicated import settings, transfer
 from quorate.primitives.replicated.arguments import (
     BAD_ARGS,
@@ -33,6 +39,7 @@ from quorate.primitives.replicated.arguments import (
 )
 from quorate.primitives.replicated.line import SLICE_WAITERS, WAITERS_MAX, WaitQueue
 from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
+from quorate.primitives.wire.claims import Release
 from quorate.primitives.wire.events import EventKind
 from quorate.primitives.wire.limits import PAGE_BYTES_MAX, VALUE_BYTES_MAX
 from quorate.primitives.wire.operations import (
@@ -53,6 +60,8 @@ OFFER_MANY_MAX: Final = 200
 """The most elements that one OFFER_MANY command appends."""
 SLICE_ROWS: Final = 250
 """The most cleared elements that one cleanup step removes."""
+_SLICE_RETURNS: Final = 50
+"""The most elements of an ended session that one cleanup step puts back."""
 
 
 class Op:
@@ -64,6 +73,9 @@ class Op:
     TAKE: Final = 4
     CLEAR: Final = 5
     CONFIGURE: Final = 6
+    AWAIT: Final = 7
+    FETCH: Final = 8
+    DECLINE: Final = 9
 
 
 class QueryOp:
@@ -78,6 +90,11 @@ _STATE_TABLE: Final = 0
 _ELEMENTS_TABLE: Final = 1
 """The table of elements. It maps an 8-byte index to the id of the event that holds the element's value."""
 _WAIT_QUEUE: Final = WaitQueue(2)
+_ASIDE_TABLE: Final = 4
+"""The table of elements that are set aside. It maps a session's number and a ticket, 8 bytes each, to the
+element's index and value. Each row counts as a hold of its session."""
+_WILL_FETCH: Final = b"\x01"
+"""The data that the wait queue stores with an AWAIT."""
 
 _STATE: Final = struct.Struct(">QQQQQI?")
 _BAD_OP: Final = bad_op("queue")
@@ -98,9 +115,9 @@ class _State(NamedTuple):
     size: int = 0
     served: int = 0
     """The ticket of the last waiter that was taken from the head of the wait queue. A ticket is the revision
-    of the waiter's TAKE."""
+    of the waiter's command."""
     waiting: int = 0
-    """The number of waiting TAKE calls, including those of ended sessions."""
+    """The number of waiting calls, including those of ended sessions."""
     dropping: bool = False
     """Whether a timer is armed to remove cleared elements."""
 
@@ -172,8 +189,12 @@ def _serve_waiters(ctx: Context, state: _State) -> None:
         state = state._replace(served=U64.unpack(entry.place)[0], waiting=state.waiting - 1)
         session = entry.session
         if ctx.is_alive(session):
-            ctx.unhold(session)
             state, answer = _pop_first(ctx, state)
+            if entry.load == _WILL_FETCH:
+                ctx.table(_ASIDE_TABLE).put(U64.pack(session) + entry.place, answer[1])
+                answer = Code.OK, entry.place
+            else:
+                ctx.unhold(session)
             ctx.answer(entry.waiter, answer)
     if state.size and state.waiting:
         ctx.arm(0, _SERVE_TIMER)
@@ -222,6 +243,14 @@ def _poll(ctx: Context, args: list[Any], body: bytes) -> Result:
 
 
 def _take(ctx: Context, args: list[Any], body: bytes) -> Result:
+    return _take_or_wait(ctx, args, body, b"")
+
+
+def _await(ctx: Context, args: list[Any], body: bytes) -> Result:
+    return _take_or_wait(ctx, args, body, _WILL_FETCH)
+
+
+def _take_or_wait(ctx: Context, args: list[Any], body: bytes, load: bytes) -> Result:
     if args or body:
         return BAD_ARGS
     state = _load_state(ctx)
@@ -231,9 +260,69 @@ def _take(ctx: Context, args: list[Any], body: bytes) -> Result:
         return answer
     if state.waiting >= WAITERS_MAX:
         return _OVERLOADED
-    _WAIT_QUEUE.join(ctx, U64.pack(ctx.revision))
+    _WAIT_QUEUE.join(ctx, U64.pack(ctx.revision), load)
     _save(ctx, state._replace(waiting=state.waiting + 1))
     return PENDING
+
+
+def _remove_aside(ctx: Context, session: int, ticket: bytes) -> bytes | None:
+    """Removes the row of an element that is set aside. Returns the element's index and value, or None."""
+    aside, key = ctx.table(_ASIDE_TABLE), U64.pack(session) + ticket
+    element = aside.get(key)
+    if element is not None:
+        aside.delete(key)
+        ctx.unhold(session)
+    return element
+
+
+def _iter_aside(view: View, session: int) -> Iterator[tuple[bytes, bytes]]:
+    return view.view(_ASIDE_TABLE).scan(U64.pack(session), U64.pack(session + 1))
+
+
+def _fetch(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if not _FETCH.permits(args, body):
+        return BAD_ARGS
+    element = _remove_aside(ctx, ctx.session, U64.pack(args[0]))
+    return CONDITION if element is None else (Code.OK, element)
+
+
+def _decline(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if not _DECLINE.permits(args, body):
+        return BAD_ARGS
+    element = _remove_aside(ctx, ctx.session, U64.pack(args[0]))
+    if element is None:
+        return CONDITION
+    _put_back(ctx, [element])
+    return OK
+
+
+def _put_back(ctx: Context, elements: list[bytes]) -> None:
+    """Puts elements, each an index and a value, back at their indexes, unless the queue was cleared
+    meanwhile."""
+    state = _load_state(ctx)
+    head, size = state.head, state.size
+    for element in elements:
+        number: int = U64.unpack_from(element)[0]
+        if state.cleared <= number < state.tail:
+            _append(ctx, element[: U64.size], element[U64.size :])
+            head, size = min(head, number), size + 1
+    if size > state.size:
+        _serve_waiters(ctx, state._replace(head=head, size=size))
+
+
+def _return_aside(ctx: Context, session: int) -> bool:
+    """Puts back a batch of the elements that are set aside for an ended session. Returns whether there were
+    any."""
+    elements: list[bytes] = []
+    size = 0
+    for key, element in _iter_aside(ctx, session):
+        ctx.table(_ASIDE_TABLE).delete(key)
+        elements.append(element)
+        size += len(element)
+        if len(elements) == _SLICE_RETURNS or size >= VALUE_BYTES_MAX:
+            break
+    _put_back(ctx, elements)
+    return bool(elements)
 
 
 def _clear(ctx: Context, args: list[Any], body: bytes) -> Result:
@@ -265,6 +354,22 @@ _ADVANCE: Final = transfer.describe_advance(
     transfer.INDEX_MAX, "The next element's index is at least `to`", level=LEVEL_OF_LASTING_NUMBERS
 )
 _CONFIGURE: Final = settings.describe(Number("capacity"), "Changes the capacity; 0: no limit")
+_FETCH: Final = Operation(
+    "FETCH",
+    Number("ticket"),
+    space=Space.FREES,
+    level=LEVEL_OF_RECEIPTS,
+    doc="Removes the element that AWAIT has set aside for this session",
+    answer="index u64 and value. CONDITION: the session has no such ticket",
+)
+_DECLINE: Final = Operation(
+    "DECLINE",
+    Number("ticket"),
+    space=Space.NEEDED,
+    level=LEVEL_OF_RECEIPTS,
+    doc="Puts back the element that AWAIT has set aside for this session",
+    answer="CONDITION: the session has no such ticket",
+)
 _COMMANDS: Final[dict[int, Callable[[Context, list[Any], bytes], Result]]] = {
     Op.OFFER: _offer_one,
     Op.OFFER_MANY: _offer_many,
@@ -272,6 +377,9 @@ _COMMANDS: Final[dict[int, Callable[[Context, list[Any], bytes], Result]]] = {
     Op.TAKE: _take,
     Op.CLEAR: _clear,
     Op.CONFIGURE: _configure,
+    Op.AWAIT: _await,
+    Op.FETCH: _fetch,
+    Op.DECLINE: _decline,
     transfer.ADVANCE_OP: _advance,
 }
 
@@ -310,11 +418,22 @@ class QueueMachine(Machine):
                 "TAKE",
                 deferred=True,
                 space=Space.NEEDED,
-                doc="Like POLL, but waits while the queue is empty",
+                doc="Like POLL, but waits while the queue is empty. Prefer AWAIT",
                 answer="index u64 and value",
             ),
             Op.CLEAR: CLEAR,
             Op.CONFIGURE: _CONFIGURE,
+            Op.AWAIT: Operation(
+                "AWAIT",
+                deferred=True,
+                space=Space.NEEDED,
+                level=LEVEL_OF_RECEIPTS,
+                doc="Like TAKE, but after a wait it only sets the element aside, until FETCH, DECLINE or the"
+                " session's end",
+                answer="index u64 and value; after a wait, only a ticket u64",
+            ),
+            Op.FETCH: _FETCH,
+            Op.DECLINE: _DECLINE,
             transfer.ADVANCE_OP: _ADVANCE,
         },
         {
@@ -399,28 +518,34 @@ class QueueMachine(Machine):
             _save(ctx, state._replace(dropping=False))
 
     def session_ended(self, ctx: Context, session: int) -> bool:
-        """Removes a batch of the ended session's waiters. Returns True when none is left."""
+        """Removes a batch of the ended session's waiters, or puts back a batch of the elements that are set
+        aside for it. Returns True when none is left."""
         entries = _WAIT_QUEUE.drop_session(ctx, session)
         if entries:
             state = _load_state(ctx)
             _save(ctx, state._replace(waiting=state.waiting - len(entries)))
-        return len(entries) < SLICE_WAITERS
+        if len(entries) == SLICE_WAITERS:
+            return False
+        return ctx.level < LEVEL_OF_RECEIPTS or not _return_aside(ctx, session)
+
+    def list_grants(self, view: View, session: int) -> list[Release]:
+        """Lists the elements that are set aside for a session. No program claims them, so the node that takes
+        the session over declines them."""
+        return [
+            Release(Op.DECLINE, [U64.unpack(key[U64.size :])[0]]) for key, _ in _iter_aside(view, session)
+        ]
 
     def withdraw(self, ctx: Context, waiter: bytes, granted: bytes | None) -> Result:
         """Cancels a call. If the call is still waiting, removes it from the wait queue. If it has already
-        received an element, puts that element back at its index."""
+        received an element or a ticket, puts that element back at its index."""
         if granted is None:
             if _WAIT_QUEUE.withdraw(ctx, waiter) is not None:
                 state = _load_state(ctx)
                 _save(ctx, state._replace(waiting=state.waiting - 1))
         elif len(granted) > U64.size:
-            self._put_back(ctx, granted[: U64.size], granted[U64.size :])
+            _put_back(ctx, [granted])
+        elif len(granted) == U64.size:
+            element = _remove_aside(ctx, U64.unpack_from(waiter)[0], granted)
+            if element is not None:
+                _put_back(ctx, [element])
         return OK
-
-    def _put_back(self, ctx: Context, index: bytes, value: bytes) -> None:
-        """Puts an element back at its index, unless the queue was cleared meanwhile."""
-        state = _load_state(ctx)
-        (number,) = U64.unpack(index)
-        if state.cleared <= number < state.tail:
-            _append(ctx, index, value)
-            _serve_waiters(ctx, state._replace(head=min(state.head, number), size=state.size + 1))

@@ -64,6 +64,16 @@ class GrpcExchange:
         await self._drain.wait(lambda: self.call.unsent_bytes)
         await self._limits.wait_for_room(self.call)
 
+    async def ping(self) -> None:
+        """Waits for a round trip to the client, which shows that its process still runs and is reachable."""
+        answered, connection = trio.Event(), self._link.connection
+        key = connection.ping(answered.set)
+        try:
+            self._link.flush()
+            await answered.wait()
+        finally:
+            connection.ping_callbacks.pop(key, None)
+
     def take(self, message: bytes | None, is_end: bool) -> None:
         """Queues a message from the client for :meth:`receive`. ``is_end`` says that the client will send no
         more."""

@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 from collections import Counter
+from typing import Any
 
 import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from quorate.primitives.errors import ConfigMismatch, Overloaded, Retry, SessionLost, TooLarge
+from quorate.primitives.errors import ConfigMismatch, Overloaded, Retry, SessionLost, TooLarge, UpgradeNeeded
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.levels import LEVEL, LEVEL_MIN
 from quorate.primitives.types.queue.handle import Queue, QueueFull
+from quorate.primitives.types.queue.machine import Op
 from quorate.primitives.wire.limits import VALUE_BYTES_MAX
+from quorate.primitives.wire.records import Answer
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
 
@@ -18,17 +23,18 @@ from tests.helpers.local_port import LocalPort
 class Pair:
     """Two clients of one queue."""
 
-    def __init__(self) -> None:
+    def __init__(self, level: int) -> None:
         self.group = Group()
+        self.group.entry_level = level
         self.near = LocalPort(self.group)
         self.far = LocalPort(self.group)
         self.queue = Queue(self.near, "", "q")
         self.other = Queue(self.far, "", "q")
 
 
-@pytest.fixture
-def pair() -> Pair:
-    return Pair()
+@pytest.fixture(params=[LEVEL_MIN, LEVEL])
+def pair(request: pytest.FixtureRequest) -> Pair:
+    return Pair(request.param)
 
 
 async def everything(queue: Queue) -> list[object]:
@@ -183,3 +189,27 @@ async def test_each_element_is_delivered_once_among_many_takers_and_pollers(pair
             await pair.other.offer(number)
         await pair.other.offer_many([None] * 6)
     assert taken == Counter(range(80))
+
+
+@pytest.mark.parametrize("value", ["abc", b"abc", {"to": "alice"}])
+async def test_offer_many_refuses_a_single_value(pair: Pair, value: object) -> None:
+    with pytest.raises(TypeError, match="offer_many takes several values"):
+        await pair.queue.offer_many(value)
+    assert not await pair.queue.exists()
+
+
+async def test_a_waiting_take_falls_back_if_it_did_not_know_the_feature_level(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    pair = Pair(LEVEL_MIN)
+    command = pair.near.command
+
+    async def refuse_await(ref: Reference, op: int, *arguments: Any, **options: Any) -> Answer:
+        if op == Op.AWAIT:
+            raise UpgradeNeeded("an older release")
+        return await command(ref, op, *arguments, **options)
+
+    monkeypatch.setattr(pair.near, "_feature_level", lambda: 0)
+    monkeypatch.setattr(pair.near, "command", refuse_await)
+    await pair.other.offer("a")
+    assert await pair.queue.take() == "a"

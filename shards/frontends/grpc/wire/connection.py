@@ -309,6 +309,7 @@ class Http2Connection:
         "_overhead_budget",
         "_overloaded",
         "_pinged_s",
+        "_pings_sent",
         "_queued_large",
         "_ready_bytes",
         "_requests",
@@ -321,6 +322,7 @@ class Http2Connection:
         "inflated_bytes_max",
         "is_greeted",
         "needing_leader",
+        "ping_callbacks",
         "postponed",
     )
 
@@ -369,6 +371,9 @@ class Http2Connection:
         """The number of bytes that the current call of :meth:`receive` has inflated."""
         self._now = 0.0
         self._pinged_s = -math.inf
+        self._pings_sent = 0
+        self.ping_callbacks: Final[dict[bytes, Callable[[], None]]] = {}
+        """What to call when the client answers a ping, by the ping's payload."""
         self._strikes = 0
         self._has_sent_since_ping = False
         """Whether something was sent for a call since the last ping."""
@@ -532,6 +537,8 @@ class Http2Connection:
         elif kind == PING:
             if not flags & ACK:
                 self._on_ping(payload)
+            elif (on_answer := self.ping_callbacks.pop(payload, None)) is not None:
+                on_answer()
         elif kind == SETTINGS:
             if not flags & ACK:
                 self._on_settings(payload)
@@ -573,6 +580,15 @@ class Http2Connection:
                 raise self._fail_connection(
                     ENHANCE_YOUR_CALM, "too many calls were cancelled, or other frames sent"
                 )
+
+    def ping(self, on_answer: Callable[[], None]) -> bytes:
+        """Queues a ping, and calls ``on_answer`` when the client answers it. Returns the ping's key in
+        ``ping_callbacks``."""
+        self._pings_sent += 1
+        payload = self._pings_sent.to_bytes(8, "big")
+        self.ping_callbacks[payload] = on_answer
+        self._put(encode_frame(PING, 0, 0, payload))
+        return payload
 
     def _on_ping(self, payload: bytes) -> None:
         """Answers a ping. Frequent pings are only tolerated while calls are being answered; otherwise this
