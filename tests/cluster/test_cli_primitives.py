@@ -141,7 +141,10 @@ def test_tasks_and_entries_are_listed_with_their_numbers(run: Run) -> None:
     assert run("log", "items", "events", "-w", "simple")[1].split() == ["1", "x", "2", "y"]
     assert run("log", "trim", "events", "2")[0] == 0
     assert run("log", "size", "events") == (0, "1\n", "")
-    assert '"max_age": 3600.0' in run("log", "info", "events", "-w", "jsonl")[1]
+    assert run("log", "retain", "events", "--entries", "none")[0] == 0
+    assert run("log", "retain", "events")[0] == 2
+    limits = '"max_entries": null, "max_bytes": null, "max_age": 3600.0'
+    assert limits in run("log", "info", "events", "-w", "jsonl")[1]
     assert run("log", "consumers", "events", "-w", "simple") == (0, "", "")
 
 

@@ -112,19 +112,20 @@ def test_a_key_that_must_not_exist_is_put_if_absent_and_not_at_revision_0(
     assert keys.put_if_absent("a", 1)
 
 
-def test_the_tail_of_a_log_begins_with_its_loop_or_where_the_caller_says(node: Node) -> None:
+def test_the_tail_of_a_log_begins_at_the_call(node: Node) -> None:
+    with quorate.blocking.connect(node.url) as threads:
+        threads.log("redis channel").append("old")
+        replies = threads.log("redis channel").tail()
+        threads.log("redis channel").append("question")
+        assert next(replies).value == "question"
+
     async def main() -> None:
         async with quorate.connect(node.url) as client:
             log = client.log("redis channel")
-            await log.append("question")
-            start = (await log.info()).next
-            late, early = log.tail(), log.tail(start)
+            await log.info()
+            entries = log.tail()
             await log.append("answer")
-            assert (await anext(early)).value == "answer"
-            waiting = asyncio.ensure_future(anext(late))
-            while not waiting.done():
-                await log.append("later")
-            assert waiting.result().value == "later"
+            assert (await anext(entries)).value == "answer"
 
     asyncio.run(main())
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Iterable
 from contextlib import suppress
@@ -22,6 +23,7 @@ from quorate.primitives.errors import (
     WatchOverflow,
 )
 from quorate.primitives.handles.callers import current_caller
+from quorate.primitives.handles.gathering import call_outside_transaction
 from quorate.primitives.handles.handle import LINEARIZABLE, ReadLevel, check_int64, has_event_loop
 from quorate.primitives.handles.items import TurnLock
 from quorate.primitives.handles.lasting import retry_transient
@@ -36,13 +38,22 @@ from quorate.primitives.handles.marks import READ, WRITE, single_request
 from quorate.primitives.handles.values import PLAIN, Codec, V
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape, StreamEvent
 from quorate.primitives.handles.watching import PinnedHandle, Watch
+from quorate.primitives.levels import LEVEL_OF_KEPT_LIMITS, LEVEL_OF_LOG_STARTS
 from quorate.primitives.public import publish
 from quorate.primitives.runtime.frames import has_returned
-from quorate.primitives.types.log.machine import APPEND_MAX, INFO, TRIMMED, LogMachine, Op, QueryOp
+from quorate.primitives.types.log.machine import (
+    APPEND_MAX,
+    INFO,
+    TRIMMED,
+    LogMachine,
+    Op,
+    QueryOp,
+    merge_limits,
+)
 from quorate.primitives.wire.codec import check_name
 from quorate.primitives.wire.durations import Duration, to_ms
 from quorate.primitives.wire.events import EventKind
-from quorate.primitives.wire.limits import PAGE_ROWS_MAX
+from quorate.primitives.wire.limits import INT_MAX, PAGE_ROWS_MAX
 from quorate.primitives.wire.pages import decode_page
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import U64, Answer
@@ -53,6 +64,10 @@ SAVE_EVERY: Final = 100
 UNSAVED_LAG_WARNING: Final = 1000
 """A consumer logs a warning when it has read this many entries beyond an entry that is still being
 processed."""
+KEEP: Final[Any] = object()
+"""The default of a limit that stays as it is."""
+_CLOCK_RATIO_MAX: Final = 1.02
+"""How much faster than the client's clock a leader's clock may run. Leases have the same margin."""
 
 
 class EntriesMissed(QuorateError):
@@ -117,6 +132,34 @@ async def _count_entries(source: QuerySource, start: int, end: int) -> int:
         info = _decode_info(await source.query(QueryOp.INFO, []))
         return max(0, min(end, info.next) - start)
     return 0 if answer is None else _decode_index(answer.result)
+
+
+class _Moment:
+    """The moment of a call that cannot wait for the cluster. It finds the log's end at that moment later."""
+
+    __slots__ = ("_revision", "_seconds")
+
+    def __init__(self, log: Log) -> None:
+        self._revision: Final = log._port._seen_revision(log._ref)
+        self._seconds: Final = log._port.clock_seconds()
+
+    async def find_end(self, source: QuerySource) -> int:
+        """Returns an index that is not above that of any entry appended since this moment. It is above all
+        entries that the client had seen by then, and above those that were older than a round trip, plus the
+        margin for clock drift.
+
+        Log time never runs ahead of true time. So the current log time, minus the time that has passed on the
+        client's clock, is no later than the moment."""
+        info = _decode_info(await source.query(QueryOp.INFO, []))
+        if info.first == info.next or source.port._feature_level() < LEVEL_OF_LOG_STARTS:
+            return info.next
+        answer = await source.query(QueryOp.SINCE, [INT_MAX, INT_MAX])
+        if answer is not None:
+            passed_ms = (source.port.clock_seconds() - self._seconds) * 1000 * _CLOCK_RATIO_MAX
+            # Both clocks round down to milliseconds.
+            time_ms = max(0, _decode_index(answer.result[U64.size :]) - math.ceil(passed_ms) - 1)
+            answer = await source.query(QueryOp.SINCE, [self._revision, time_ms])
+        return info.next if answer is None else _decode_index(answer.result[: U64.size])
 
 
 class _PagedReader(AsyncIterator[LogEntry]):
@@ -256,10 +299,10 @@ class _TailIterator(AsyncIterator[LogEntry]):
     MAY_WAIT: Final = False
     """Tells blocking clients not to prefetch, because asking for an entry marks the previous one as done."""
 
-    def __init__(self, log: Log, start: int | None, consumer: bytes | None = None) -> None:
+    def __init__(self, log: Log, start: int | _Moment, consumer: bytes | None = None) -> None:
         self._log: Final = log
         self._start = start
-        """The index to start at, or None to start at the end of the log."""
+        """The index to start at, or the moment after which entries count."""
         self._consumer: Final = consumer
         self._pages: _PagedReader | None = None
         self._saved_index = 0
@@ -290,6 +333,8 @@ class _TailIterator(AsyncIterator[LogEntry]):
                     continue
                 except _Restored:
                     self._pages = None
+                    if isinstance(self._start, _Moment):
+                        self._start = _Moment(self._log)
                     if self._consumer is None:
                         raise
                 except Deleted:
@@ -310,11 +355,13 @@ class _TailIterator(AsyncIterator[LogEntry]):
     async def _open_reader(self) -> _PagedReader:
         log, start, consumer = self._log, self._start, self._consumer
         source = QuerySource(log._port, log._ref, LINEARIZABLE)
-        if consumer is not None:
+        if isinstance(start, _Moment):
+            start = await start.find_end(source)
+        elif consumer is not None:
             saved_index = _decode_position(await source.query(QueryOp.POSITION, [consumer]))
             info = _decode_info(await source.query(QueryOp.INFO, []))
             start = self._saved_index = (
-                max(start or 0, info.first) if saved_index is None else min(saved_index, info.next)
+                max(start, info.first) if saved_index is None else min(saved_index, info.next)
             )
             # A saved position can be past the end of the log, if a client saved it before noticing that the
             # cluster was restored.
@@ -328,8 +375,6 @@ class _TailIterator(AsyncIterator[LogEntry]):
                         f"a new consumer of the log {format_name(log._ref.name)} reads on, but saves no"
                         f" position until there is space: {error}"
                     )
-        elif start is None:
-            start = _decode_info(await source.query(QueryOp.INFO, [])).next
         if self.in_work is not None:
             self.in_work.clear()  # The unfinished entries belong to a previous log or cluster.
         pages = _PagedReader(log, source, start, may_skip=consumer is None, follows=True)
@@ -488,11 +533,10 @@ class Log(PinnedHandle[V]):
         restored from a backup. Raises Deleted if the log is deleted; that error may come only when the log is
         written again. In Python, iterating after Deleted reads the new log from its start.
 
-        If ``from_`` is None, it yields only entries that are appended after the loop has begun, which may be
-        later than this call. To get every entry from a certain moment on, read ``(await log.info()).next`` at
-        that moment, and pass it as ``from_``.
+        If ``from_`` is None, it yields the entries from this call on. In Python, that holds however late the
+        loop begins. It may also yield an entry that another client appended shortly before the call.
         """
-        return _TailIterator(self, None if from_ is None else _check_index(from_))
+        return _TailIterator(self, _Moment(self) if from_ is None else _check_index(from_))
 
     def consume(self, consumer: str, from_: int = 0) -> AsyncIterator[LogEntry[V]]:
         """Follows the log like :meth:`tail`, starting at a consumer's saved position. A new consumer starts
@@ -555,15 +599,27 @@ class Log(PinnedHandle[V]):
         await self._port.command(self._ref, Op.TRIM, [(1 << 63) - 1])
 
     async def retain(
-        self, *, entries: int | None = None, size: int | None = None, age: Duration | None = None
+        self, *, entries: int | None = KEEP, size: int | None = KEEP, age: Duration | None = KEEP
     ) -> None:
-        """Sets the log's retention limits: the number of entries, the total size of their values in bytes,
-        and their age in seconds. None means no limit. The oldest entries are removed when any limit is
-        exceeded. Size and age may be exceeded by 3 % for a while, and the size limit never removes the newest
-        entry."""
-        limits = [0 if limit is None else _check_limit(limit) for limit in (entries, size)]
-        age_ms = 0 if age is None else _check_limit(to_ms(age, "age"))
-        await self._port.command(self._ref, Op.RETAIN, [*limits, age_ms])
+        """Changes the log's retention limits: the number of entries, the total size of their values in bytes,
+        and their age in seconds. A limit that the call does not name stays as it is, and None removes one.
+        The oldest entries are removed when any limit is exceeded. Size and age may be exceeded by 3 % for a
+        while, and the size limit never removes the newest entry."""
+        age_ms = age if age is KEEP or age is None else to_ms(age, "age")
+        changes = [_encode_limit(limit) for limit in (entries, size, age_ms)]
+        port, op = self._port, Op.RETAIN
+        if changes == [None, None, None]:
+            raise ValueError("retain names no limit; to remove all, pass entries=None, size=None, age=None")
+        if None in changes:
+            if not port._feature_level():  # Any call connects the client, which then knows the level.
+                await call_outside_transaction(port, self.info)
+            if port._feature_level() >= LEVEL_OF_KEPT_LIMITS:
+                op = Op.LIMIT
+            else:
+                answer = await call_outside_transaction(port, lambda: port.query(self._ref, QueryOp.INFO, []))
+                limits = [0, 0, 0] if answer is None else list(INFO.unpack(answer.result)[3:])
+                changes = [*merge_limits(changes, limits)]
+        await port.command(self._ref, op, changes)
 
     @single_request(READ)
     async def info(self, *, read: ReadLevel | None = None) -> LogInfo:
@@ -607,9 +663,16 @@ def _check_index(index: int) -> int:
     return index
 
 
+def _encode_limit(limit: Any) -> int | None:
+    """Converts an argument of ``retain`` to one of LIMIT."""
+    if limit is KEEP:
+        return None
+    return 0 if limit is None else _check_limit(limit)
+
+
 def _check_limit(limit: int) -> int:
     if check_int64(limit, "limit") < 1:
-        raise ValueError(f"a limit is above 0, not {limit}")
+        raise ValueError(f"a limit is above 0, not {limit}; None removes it")
     return limit
 
 

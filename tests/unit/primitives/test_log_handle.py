@@ -6,6 +6,7 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
+from quorate.primitives.levels import LEVEL, LEVEL_MIN
 from quorate.primitives.types.log.handle import SAVE_EVERY, EntriesMissed, Log, LogEntry, LogInfo
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
@@ -121,11 +122,27 @@ async def test_a_consumer_is_told_even_if_nothing_is_left(pair: Pair) -> None:
     assert (error.value.missed, error.value.first) == (6, 10)
 
 
+@pytest.mark.parametrize("level", [LEVEL_MIN, LEVEL])
+@pytest.mark.parametrize("new", [7, None])
+@pytest.mark.parametrize("name", ["entries", "size", "age"])
+async def test_retain_keeps_the_limits_that_it_does_not_name(
+    pair: Pair, level: int, name: str, new: int | None
+) -> None:
+    pair.group.entry_level = level
+    limits = {"entries": 5, "size": 1000, "age": 60}
+    await pair.log.retain(**limits)
+    await pair.other.retain(**{name: new})
+    info = await pair.log.info()
+    assert {"entries": info.max_entries, "size": info.max_bytes, "age": info.max_age} == {**limits, name: new}
+
+
 async def test_limits_are_shown_and_checked(pair: Pair) -> None:
     await pair.log.retain(entries=5, size=1000, age=1.5)
     info = await pair.other.info()
     assert (info.max_entries, info.max_bytes, info.max_age) == (5, 1000, 1.5)
-    await pair.log.retain()
+    with pytest.raises(ValueError, match="retain names no limit"):
+        await pair.log.retain()
+    await pair.log.retain(entries=None, size=None, age=None)
     assert await pair.other.info() == LogInfo()
     with pytest.raises(ValueError, match="a limit is above 0"):
         await pair.log.retain(entries=0)

@@ -19,22 +19,34 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator
 from dataclasses import asdict
-from typing import Final
+from typing import Annotated, Any, Final
 
 import trio
 
-from quorate.ops.cli.arguments import Flag, Positive, Revision, Seconds, ValueArgument, Whole
+from quorate.ops.cli.arguments import Flag, Positive, Revision, ValueArgument, Whole, read_by
 from quorate.ops.cli.common import DEFAULTS, CommonOptions
-from quorate.ops.cli.exits import notice
+from quorate.ops.cli.exits import UsageError, notice
 from quorate.ops.cli.output import Answer, Live, LiveWriter, Row, Rows, first
 from quorate.ops.cli.tables import printable
-from quorate.ops.cli.values import show
+from quorate.ops.cli.values import parse_seconds, parse_whole, show
 from quorate.ops.commands.data.following import consume_rows, declare_watch
 from quorate.ops.commands.data.typed import Commands, declare_contents
 from quorate.primitives.types.log.handle import EntriesMissed, Log
 
 commands: Final = Commands(Log, helps={"consumer": "The consumer's name."})
 app: Final = commands.app
+
+
+def _parse_count(text: str) -> int:
+    if text == "none":
+        return 0
+    if (count := parse_whole(text)) < 1:
+        raise ValueError(f"{text}: expected a number above 0, or none")
+    return count
+
+
+_Count = Annotated[int, read_by(_parse_count, "N|none")]
+_Age = Annotated[float, read_by(lambda text: 0.0 if text == "none" else parse_seconds(text), "DURATION|none")]
 
 
 @commands.change
@@ -71,9 +83,9 @@ async def info(log: Log) -> Answer:
 
 @commands.change
 async def retain(
-    log: Log, *, entries: Positive | None = None, bytes: Positive | None = None, age: Seconds | None = None
+    log: Log, *, entries: _Count | None = None, bytes: _Count | None = None, age: _Age | None = None
 ) -> Answer:
-    """Set how much a log keeps. A limit that you leave out is removed.
+    """Set how much a log keeps. A limit that you leave out stays as it is, and `none` removes one.
 
     Parameters
     ----------
@@ -84,8 +96,13 @@ async def retain(
     age
         Maximum age of an entry.
     """
-    await log.retain(entries=entries, size=bytes, age=age)
-    return Answer({"name": log.name, "entries": entries, "bytes": bytes, "age": age})
+    given = {"entries": entries, "size": bytes, "age": age}
+    changes: dict[str, Any] = {name: limit or None for name, limit in given.items() if limit is not None}
+    if not changes:
+        raise UsageError("name a limit; to remove all, pass --entries none --bytes none --age none")
+    await log.retain(**changes)
+    fields = {"bytes" if name == "size" else name: limit for name, limit in changes.items()}
+    return Answer({"name": log.name, **fields})
 
 
 @commands.change
