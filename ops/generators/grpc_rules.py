@@ -253,6 +253,12 @@ EVENT_TYPES: Final = {
 """The (key type, value type) of each primitive's watch events, if they differ from a map's."""
 DOC_OVERRIDES: Final = {
     "Client": "Calls that concern no single primitive.",
+    "Log.retain": (
+        "Changes the log's retention limits: the number of entries, the total size of their values in bytes, "
+        "and their age. A limit that the call does not name stays as it is, and 0 removes one. The oldest "
+        "entries are removed when any limit is exceeded. Size and age may be exceeded by 3 % for a while, "
+        "and the size limit never removes the newest entry."
+    ),
     "ReadLock": "The side of a read-write lock that many readers hold together.",
     "WriteLock": "The side of a read-write lock that one writer holds alone.",
     "EtcdCheck.target": "0: the version, 1: the creating revision, 2: the revision, 3: value, 4: lease.",

@@ -30,6 +30,10 @@ _UNVERSIONED = "A class without version= is refused."
 EXCEPTIONS: Final[dict[str, str]] = {
     f"{_EDITED}::test_an_edit_after_a_crash_changes_only_later_calls[--reseal Orders:1]": "--reseal is gone.",
     f"{_EDITED}::test_dev_accepts_every_edit": _UNVERSIONED,
+    "tests/docs/test_differences_from_other_systems.py"
+    "::test_the_tail_of_a_log_begins_with_its_loop_or_where_the_caller_says": (
+        "A log's tail missed the entries between its call and its loop."
+    ),
     "tests/cluster/test_blocks_left_elsewhere.py"
     "::test_an_exit_in_a_thread_pool_frees_no_permit_that_an_open_block_needs": (
         "The blocking client guessed which block an exit ends, so a block could miss its loss."

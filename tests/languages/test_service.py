@@ -129,7 +129,7 @@ def test_a_take_that_is_given_up_loses_no_element(api, python, is_batched):
             try:
                 taken.append(next(take.send()).result)
             except Failed as failed:
-                assert (failed.status, failed.error.retry) == (Status.CANCELLED, "safe")
+                assert failed.status == Status.CANCELLED
     rest = set(range(100)) - {decode_value(one) for one in taken if one}
     wait_until(lambda: set(python.queue("q")) == rest)
     assert len(rest) + sum(map(bool, taken)) == 100

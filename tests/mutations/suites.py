@@ -257,6 +257,7 @@ SUITES: Final[dict[str, Files | Seeds]] = {
     "timers": _world(replace(_ALONE, workloads=("set", "key", "queue"), faults=("client", "crash"))),
     "election": _world(_of("election")),
     "queue": _world(_of("queue")),
+    "waiting-takes": _world(replace(_of("waiting-takes"), faults=("client",))),
     "set": _world(_of("set")),
     "counter-map": _judged(_of("counter-map")),
     "multimap": _judged(_of("multimap")),

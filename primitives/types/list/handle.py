@@ -132,7 +132,7 @@ class List(PinnedHandle[V]):
             raise self._index_error(index)
         value: V = self._codec.read(answer.result)
         if isinstance(value, Unreadable):
-            raise value.named(f"the element {index} of the list {self.name!r}", "it is removed")
+            raise value._as_removed(f"the element {index} of the list {self.name!r}")
         return value
 
     def _index_error(self, index: int) -> IndexError:

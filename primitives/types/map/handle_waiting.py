@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
-from typing import Final, Generic, Protocol, TypeVar
+from typing import Any, Final, Generic, Protocol, TypeVar
 
 import anyio
 
@@ -33,8 +33,8 @@ E = TypeVar("E", bound=HasRevision)
 
 
 class KeyWait(Generic[E]):
-    """The state of one call that waits for keys to change. An event only says which key to read again, so the
-    call needs no history, and simply starts over whenever a watch ends."""
+    """The state of one call that waits for keys to change. An event says which key to read again, so the call
+    needs no history, and simply starts over whenever a watch ends."""
 
     def __init__(
         self,
@@ -52,6 +52,9 @@ class KeyWait(Generic[E]):
         self._unchanged: Final = dict(revisions)
         self._changed: Final[dict[Key, E | None]] = {}
         self._needs_all: Final = needs_all
+        self.put_values: Final[dict[Key, Any]] = {}
+        """With ``needs_all``, the value of each key's latest ``put`` event. Such a key counts as changed,
+        even if its entry is gone when it is read."""
 
     async def wait(self) -> dict[Key, E | None]:
         """Waits for the changes, and returns the keys that have changed, with their entries."""
@@ -73,7 +76,7 @@ class KeyWait(Generic[E]):
 
     async def _check_keys(self, keys: list[Key]) -> None:
         for key, entry in zip(keys, await self._read(keys), strict=True):
-            if (0 if entry is None else entry.revision) != self._unchanged[key]:
+            if (0 if entry is None else entry.revision) != self._unchanged[key] or key in self.put_values:
                 self._changed[key] = entry
                 del self._unchanged[key]
 
@@ -91,21 +94,22 @@ class KeyWait(Generic[E]):
                             scope.cancel()
                         if self._is_over or not keys:
                             return
-                        keys_to_check = await _wait_for_affected_keys(events, keys)
+                        keys_to_check = await self._wait_for_affected_keys(events, keys)
 
-
-async def _wait_for_affected_keys(events: Watch, keys: set[Key]) -> set[Key]:
-    """Waits for events that affect any of ``keys``, and returns the affected keys."""
-    affected_keys: set[Key] = set()
-    while not affected_keys:
-        event: Event | None = await anext(events)
-        while event is not None:
-            if event.key is None:
-                return set(keys)
-            if event.key in keys:
-                affected_keys.add(event.key)
-            event = events.take()
-    return affected_keys
+    async def _wait_for_affected_keys(self, events: Watch, keys: set[Key]) -> set[Key]:
+        """Waits for events that affect any of ``keys``, and returns the affected keys."""
+        affected_keys: set[Key] = set()
+        while not affected_keys:
+            event: Event | None = await anext(events)
+            while event is not None:
+                if event.key is None:
+                    return set(keys)
+                if event.key in keys:
+                    affected_keys.add(event.key)
+                    if self._needs_all and event.kind == "put":
+                        self.put_values[event.key] = event.value
+                event = events.take()
+        return affected_keys
 
 
 def _common_prefix(keys: list[bytes]) -> bytes:

@@ -146,7 +146,7 @@ class Value(PinnedHandle[V]):
             return default
         replaced = _decode_entry(self._codec, answer.result).value
         if isinstance(replaced, Unreadable):
-            raise replaced.named(f"the previous content of the value {self.name!r}", "the new one is set")
+            raise replaced._as_removed(f"the previous content of the value {self.name!r}")
         return replaced
 
     @single_request(WRITE, taskless=True)

@@ -58,12 +58,14 @@ _id_of: Final = itemgetter(0)
 
 
 class _Call:
-    __slots__ = ("id", "invoker", "is_given_up", "is_held_back", "is_moved", "request", "scope")
+    __slots__ = ("doubts", "id", "invoker", "is_given_up", "is_held_back", "is_moved", "request", "scope")
 
     def __init__(self, id: int, invoker: Invoker, request: bytes) -> None:
         self.id, self.invoker, self.request = id, invoker, request
         self.scope: trio.CancelScope | None = None
         self.is_given_up = self.is_moved = self.is_held_back = False
+        self.doubts = 0
+        """The client's ``doubtful_takes`` when the call was given up."""
 
 
 class Batch:
@@ -191,9 +193,9 @@ class Batch:
             call.is_held_back = self._must_leave and invoker.is_message
             self.bound_waits += not call.is_held_back
 
-    @staticmethod
-    def _cancel_call(call: _Call) -> None:
-        call.is_given_up = True
+    def _cancel_call(self, call: _Call) -> None:
+        if not call.is_given_up:
+            call.is_given_up, call.doubts = True, self._session.client.driver.doubtful_takes
         if call.scope is not None:
             call.scope.cancel()
 
@@ -220,7 +222,8 @@ class Batch:
                     if call.is_given_up:
                         break
             if scope.cancelled_caught:
-                is_undone = call.invoker.is_undone_on_cancel or call.is_held_back
+                has_doubts = self._session.client.driver.doubtful_takes > call.doubts
+                is_undone = call.invoker.is_undone(has_doubts=has_doubts) or call.is_held_back
                 error_of_call = cancelled(is_undone=is_undone, outage=self._session.describe_outage())
                 self._finish(call, b"", _REPEAT if call.is_moved else error_of_call)
 

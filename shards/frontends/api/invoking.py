@@ -74,6 +74,12 @@ class Invoker:
         self._has_default: Final = result is not None and (result.type, result.label) == ("value", "optional")
         self._adapter: Final = _ADAPTERS.get(f"{service.name}.{method.name}") or _ADAPTERS.get(method.name)
 
+    def is_undone(self, *, has_doubts: bool) -> bool:
+        """Whether a cancelled call has left no effect. ``has_doubts`` says that a queue has not confirmed a
+        withdrawal meanwhile. The session's end releases all grants, but cannot bring back an element."""
+        is_in_doubt = has_doubts and self._service.name == "Queue" and not self.is_read
+        return self.is_undone_on_cancel and not is_in_doubt
+
     def adjust_limit(self, limit: int) -> int:
         """Returns the limit on calls in progress for this method, given the general ``limit``. Releases,
         completions and renewals may exceed the general limit by an eighth, because the calls in progress may
@@ -280,6 +286,11 @@ async def _revoke(session: Session, revoke: Any) -> Any:
     return was_there
 
 
+async def _retain(_: Session, retain: BoundMethod, **limits: Any) -> Any:
+    # An absent field keeps its limit, so 0 stands for Python's None.
+    return await retain(**{name: limit or None for name, limit in limits.items()})
+
+
 _ADAPTERS: Final[dict[str, BoundMethod]] = {
     "Client.transact": _transact,
     "delete": _delete,
@@ -292,6 +303,7 @@ _ADAPTERS: Final[dict[str, BoundMethod]] = {
     "Value.replace": _update_value,
     "Value.compare_and_set": _update_value,
     "Kv.grant": _grant,
+    "Log.retain": _retain,
     "KvLease.revoke": _revoke,
     "Membership.acknowledge": lambda _, call, message, **more: call(Message(message, None), **more),
     "Machine.call": lambda _, call, command, arguments: call(command, *arguments),

@@ -49,6 +49,10 @@ EXEMPT: Final = {
     },
     "work_queue SUBMIT_KEYED": "histories record no keys of tasks; test_work_queue_keys.py has a model",
     "group PUT_BACK": "only the gRPC API sends it, after a takeover; test_moved_sessions.py checks it",
+    "queue TAKE": "only clients of 1.3 and clusters at its level use it; AWAIT shares its code",
+    "queue DECLINE": "only a cancelled take sends it; the workload `waiting-takes` judges that",
+    "log RETAIN": "histories record one limit, for which LIMIT is sent; that shares its code",
+    "log SINCE": "histories record no start of a tail; test_tail_starts.py checks it",
     "lock FORFEIT": "only the gRPC API sends it, for a lost grant; test_moved_sessions.py checks it",
     **{
         f"machine {operation}": "histories record neither a state machine's version nor its timers"
