@@ -38,7 +38,7 @@ from quorate.primitives.types.etcd.wire import (
     Refusal,
     decode_outcome,
     encode_keys,
-    encode_transaction,
+    encode_transaction_parts,
 )
 from quorate.primitives.wire.limits import REQUEST_BYTES_MAX
 from quorate.primitives.wire.records import U64, Answer
@@ -88,10 +88,10 @@ def _strip_step_reads(step: Any) -> Any:
 
 
 def _encode_checked(transaction: EtcdTransaction) -> bytes:
-    body = encode_transaction(transaction)
-    if len(body) > REQUEST_BYTES_MAX:
-        raise TooLarge(f"a transaction of {len(body)} bytes; at most {REQUEST_BYTES_MAX} are allowed")
-    return body
+    parts = encode_transaction_parts(transaction)
+    if (size := sum(map(len, parts))) > REQUEST_BYTES_MAX:
+        raise TooLarge(f"a transaction of {size} bytes; at most {REQUEST_BYTES_MAX} are allowed")
+    return b"".join(parts)
 
 
 def _decode_answer(

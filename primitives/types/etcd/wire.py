@@ -254,9 +254,14 @@ class _StepKind:
 def encode_transaction(transaction: EtcdTransaction) -> bytes:
     """Encodes a transaction. Raises struct.error for a number that does not fit, and TypeError for a step of
     an unknown type."""
+    return b"".join(encode_transaction_parts(transaction))
+
+
+def encode_transaction_parts(transaction: EtcdTransaction) -> list[bytes]:
+    """Returns the pieces that :func:`encode_transaction` joins. It copies no key or value."""
     parts: list[bytes] = []
     _add_transaction(parts, transaction)
-    return b"".join(parts)
+    return parts
 
 
 def encode_put(key: bytes, value: bytes, lease: int) -> bytes:

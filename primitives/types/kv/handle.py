@@ -32,6 +32,7 @@ from quorate.primitives.types.kv.handle_steps import Put as Put
 from quorate.primitives.types.kv.handle_steps import Remove as Remove
 from quorate.primitives.types.kv.handle_steps import TransactionResult as TransactionResult
 from quorate.primitives.types.kv.handle_steps import (
+    check_step_count,
     decode_entry,
     decode_result,
     encode,
@@ -223,7 +224,9 @@ class Kv(PinnedHandle[V]):
         )
         if invalid_step is not None:
             raise TypeError(f"a step is a quorate.Put, Remove or Get, not {type(invalid_step).__name__}")
-        checks_with_values = [(check, await self._encode_expected(check)) for check in checks]
+        check_list = list(checks)
+        check_step_count(len(check_list) + len(then_steps) + len(otherwise_steps))
+        checks_with_values = [(check, await self._encode_expected(check)) for check in check_list]
         args, body = encode(self._codec, checks_with_values, then_steps, otherwise_steps)
         answer = await self._port.command(self._ref, Op.TRANSACT, args, body)
         held, results = await complete_results(self._port, self._ref, args, body, answer)

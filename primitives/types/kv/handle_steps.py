@@ -147,16 +147,20 @@ def encode(
     """Returns the arguments and the body of a transaction. Each item of ``checks`` pairs a check with the
     encoded value that it expects, or with ``b""``. Raises TypeError, ValueError or TooLarge."""
     conditions = [part for check, expected in checks for part in _encode_check(check, expected)]
+    check_step_count(len(conditions) + len(then) + len(otherwise))
     steps = [*conditions, *[_encode_step(codec, step) for step in (*then, *otherwise)]]
-    if len(steps) > STEPS_MAX:
-        raise TooLarge(f"a transaction of {len(steps)} checks and steps; at most {STEPS_MAX} are allowed")
     args: list[Any] = [len(conditions), len(then)]
     for kind, key, end, number, value in steps:
         args += (kind, key, end, number, len(value))
-    body = b"".join([step[4] for step in steps])
-    if len(body) > VALUE_BYTES_MAX:
-        raise TooLarge(f"values of {len(body)} bytes; at most {VALUE_BYTES_MAX} are allowed at once")
-    return args, body
+    if (size := sum([len(step[4]) for step in steps])) > VALUE_BYTES_MAX:
+        raise TooLarge(f"values of {size} bytes; at most {VALUE_BYTES_MAX} are allowed at once")
+    return args, b"".join([step[4] for step in steps])
+
+
+def check_step_count(count: int) -> None:
+    """Raises TooLarge if a transaction has too many checks and steps. Call it before encoding them."""
+    if count > STEPS_MAX:
+        raise TooLarge(f"a transaction of {count} checks and steps; at most {STEPS_MAX} are allowed")
 
 
 def _encode_check(check: Check, expected: bytes) -> list[EncodedStep]:
