@@ -317,6 +317,7 @@ async def etcd_key_spaces(etcd: quorate.Etcd) -> None:
     print(await etcd.put("a", "1", lease=lease), await etcd.put_if_absent("a", b"1"), await etcd.entry("a"))
     print(await etcd.replace("a", "2", revision=1), await etcd.remove("a"), await etcd.transact([], []))
     print([entry.key async for entry in etcd.range()], await etcd.size(), await etcd.remove_range(prefix="a"))
+    await etcd.clear()
     print(await etcd.renew(lease), await etcd.lease(lease), await etcd.leases(), await etcd.lease_keys(lease))
     print(await etcd.revoke(lease), await etcd.history(), etcd.watch("a"))
     await etcd.compact(1)

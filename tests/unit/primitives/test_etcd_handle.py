@@ -146,7 +146,7 @@ async def test_a_watch_tells_each_change_once_also_those_of_a_large_range(etcd: 
         for first in range(0, 300, 100):
             await etcd.transact([], [EtcdPut(key, b"1") for key in many[first : first + 100]])
         last = await etcd.put("z", "2")
-        await etcd.remove_range()
+        await etcd.clear()
         await etcd.put("z", "3")
         told = await taken(events, 300 + 1 + 302 + 1)
         assert [event.key for event in told[:300]] == many
@@ -181,7 +181,7 @@ async def test_watches_take_keys_and_prefixes_that_are_longer_than_those_of_othe
     async with etcd.watch(long) as one, etcd.watch(prefix=long) as some:
         for key in (long[:-1], long, long + b"1"):
             await etcd.put(key, "")
-        await etcd.remove_range()
+        await etcd.clear()
         assert [event.key for event in await taken(one, 2)] == [long] * 2
         assert [event.key for event in await taken(some, 4)] == [long, long + b"1"] * 2
     assert len(long) > KEY_BYTES_MAX

@@ -201,7 +201,7 @@ async def test_a_full_key_space_of_etcd_has_room_once_a_removal_is_compacted(tmp
                     await etcd.transact([], puts[first : first + 100])
                 for number in range(100_000):
                     await etcd.put(f"until it is counted {number}", "")
-            assert await etcd.remove_range()
+            await etcd.clear()
             await etcd.compact((await etcd.history()).latest)
             await accepted(lambda: etcd.put("new", "is taken"))
 
