@@ -39,7 +39,8 @@ class Retry(StrEnum):
 
 
 class QuorateError(Exception):
-    """The base of all operational errors. ``retry`` says whether the call may be retried."""
+    """The base of all operational errors. ``retry`` says whether the call may be retried. Read it from the
+    error, not from its class: if a bulk call fails after it has stored a part, ``retry`` is ``AMBIGUOUS``."""
 
     retry: ClassVar[Retry] = Retry.NEVER
 
@@ -99,7 +100,8 @@ class ConfigMismatch(QuorateError):
 
 class Compacted(QuorateError):
     """The requested position, or revision of a key space, is older than the retained history. Start a new
-    watch with ``initial=True``, or read a later revision."""
+    watch with ``initial=True``, or read a later revision. A loop over a list or a ranking raises it if the
+    history no longer shows how the elements moved between two pages: start the loop again."""
 
 
 class BadPosition(QuorateError):

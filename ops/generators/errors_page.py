@@ -39,9 +39,9 @@ effect once. A condition that does not hold is a result, not an error: `replace`
 
 Each error has an attribute `retry`, which is a `quorate.Retry`:"""
 CAVEATS: Final = """\
-Two cases need care. A bulk call such as `put_many` may send several commands, so some of them may have
-taken effect whatever the error is. A write that your program cancels, as by a timeout, may or may not take
-effect.
+A bulk call such as `put_many` or `clear` may send several commands. Once one of them may have taken effect,
+every error of the call is `AMBIGUOUS` and has exit code 6, whatever its class says below. A write that your
+program cancels, as by a timeout, may or may not take effect.
 
 ## Error classes
 

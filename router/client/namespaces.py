@@ -23,6 +23,7 @@ from quorate.primitives.errors import (
     TypeMismatch,
     Unavailable,
 )
+from quorate.primitives.handles.many import BulkWrite
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.wire.codec import check_namespace, decode_value
 from quorate.primitives.wire.ids import GroupId
@@ -137,7 +138,13 @@ class Namespaces:
     async def delete(self, namespace: str, progress: Callable[[int], object] | None = None) -> int:
         """Deletes the primitives of a namespace in the order of their names, several at a time. Returns the
         number of deleted primitives. ``progress`` is called with the running total after each deletion."""
-        checked_namespace, driver, core = check_namespace(namespace), self._driver, self._driver.core
+        with BulkWrite() as bulk:
+            return await self._delete(bulk, check_namespace(namespace), progress)
+
+    async def _delete(
+        self, bulk: BulkWrite, checked_namespace: str, progress: Callable[[int], object] | None
+    ) -> int:
+        driver, core = self._driver, self._driver.core
         in_flight: deque[tuple[Reference, Call, int]] = deque()
         catalog, deleted_count, load = Catalog(driver), 0, 0
 
@@ -145,7 +152,7 @@ class Namespaces:
             nonlocal deleted_count, load
             while load > limit:
                 ref, call, weight = in_flight[0]
-                deleted_count += await self._await_deletion(ref, call)
+                deleted_count += await bulk.send(self._await_deletion(ref, call))
                 in_flight.popleft()
                 load -= weight
                 if progress is not None:
@@ -158,7 +165,7 @@ class Namespaces:
                     # This client holds the primitive, and must release it too.
                     if driver.holds.list_by_name((checked_namespace, entry.name)):
                         with suppress(TypeMismatch):  # Another client has deleted it and reused the name.
-                            deleted_count += await catalog.delete(ref)
+                            deleted_count += await bulk.send(catalog.delete(ref))
                         continue
                     weight = PARTITIONED_WEIGHT if entry.partitions else 1
                     in_flight.append((ref, core.catalog.delete(driver.begin(), ref), weight))

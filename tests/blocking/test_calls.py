@@ -475,8 +475,8 @@ def test_a_call_that_takes_many_things_does_not_take_a_text_apart(client: Client
 
 
 def test_a_list_and_a_set_take_a_text_apart_as_pythons_own_do(client: Client) -> None:
-    client.list("letters").extend("ab")
-    assert client.list("letters").size() == client.set("vowels").add_all("aea") == 2
+    client.list("letters").extend(["a", "b"])
+    assert client.list("letters").size() == client.set("vowels").add_all(["a", "e", "a"]) == 2
 
 
 def test_a_lazy_iterable_runs_in_the_calling_thread(client: Client) -> None:

@@ -16,11 +16,12 @@ from quorate.primitives.handles.handle import (
     choose_partitioning,
 )
 from quorate.primitives.handles.many import (
-    MergedScan,
+    BulkWrite,
     PartitionScan,
     call_all_partitions,
     call_key_partitions,
     check_collection,
+    clear_partitions,
     count_fitting_keys,
     query_all,
 )
@@ -30,20 +31,16 @@ from quorate.primitives.handles.watch import EventShape
 from quorate.primitives.handles.watching import KeyedHandle
 from quorate.primitives.public import publish
 from quorate.primitives.replicated.entries import HEADER
+from quorate.primitives.types.counter_map.handle_ranking import Ranking
 from quorate.primitives.types.counter_map.machine import MANY_MAX, NUMBER, CounterMapMachine, Op, QueryOp
 from quorate.primitives.wire.codec import Key, encode_key, read_key, read_value
-from quorate.primitives.wire.limits import INT_MIN
-from quorate.primitives.wire.records import U32, U64
+from quorate.primitives.wire.records import U32
 
 _GET_MANY = ManyQuery(QueryOp.GET_MANY, lambda value: NUMBER.pack(read_value(value)), has_revisions=False)
 
 
 def _decode_row(key: bytes, row: bytes) -> tuple[Any, int]:
     return read_value(row[HEADER.size :]), int(HEADER.unpack_from(row)[0])
-
-
-def _decode_rank(rank: bytes, _: bytes) -> tuple[Key, int]:
-    return read_key(rank[U64.size :]), int(U64.unpack_from(rank)[0]) + INT_MIN
 
 
 class CounterMap(KeyedHandle):
@@ -183,7 +180,7 @@ class CounterMap(KeyedHandle):
         The call is split into commands. Each command atomically changes up to 150 keys of one partition.
         Raises OverflowRefused like :meth:`add`. If the call fails, some commands may have taken effect."""
         if not isinstance(counts, Mapping):
-            counts = Tally(counts)
+            counts = Tally(check_collection(counts, "add_many", "keys"))
         encoded_keys = [encode_key(key) for key in counts]
         numbers = [check_int64(n, f"the number of {key!r}") for key, n in counts.items()]
 
@@ -194,10 +191,11 @@ class CounterMap(KeyedHandle):
                 page = page[: count_fitting_keys(encoded_keys[index] for index in page)]
                 check_fits_in_step(self._port, len(page), len(positions))
                 args = [part for index in page for part in (encoded_keys[index], numbers[index])]
-                await self._port.command(self._ref, Op.ADD_MANY, args, partition=partition)
+                await bulk.send(self._port.command(self._ref, Op.ADD_MANY, args, partition=partition))
                 start += len(page)
 
-        await call_key_partitions(self._port, self._ref, encoded_keys, send, create=True)
+        with BulkWrite(self._port) as bulk:
+            await call_key_partitions(self._port, self._ref, encoded_keys, send, create=True)
 
     @single_request(WRITE)
     async def discard(self, key: Key, n: int = 1) -> int:
@@ -224,13 +222,16 @@ class CounterMap(KeyedHandle):
         async def remove_in_partition(partition: int) -> int:
             removed = 0
             while True:
-                answer = await self._port.command(self._ref, Op.REMOVE_ZEROS, [], partition=partition)
+                answer = await bulk.send(
+                    self._port.command(self._ref, Op.REMOVE_ZEROS, [], partition=partition)
+                )
                 count = int(U32.unpack(answer.result)[0])
                 removed += count
                 if count < MANY_MAX:
                     return removed
 
-        return sum(await call_all_partitions(self._port, self._ref, remove_in_partition))
+        with BulkWrite(self._port) as bulk:
+            return sum(await call_all_partitions(self._port, self._ref, remove_in_partition))
 
     async def size(self, *, read: ReadLevel | None = None) -> int:
         """Returns the number of entries. The partitions are counted separately, not atomically."""
@@ -247,11 +248,7 @@ class CounterMap(KeyedHandle):
 
     async def clear(self) -> None:
         """Removes all entries. The partitions are cleared separately, not atomically."""
-        await call_all_partitions(
-            self._port,
-            self._ref,
-            lambda partition: self._port.command(self._ref, Op.CLEAR, [], partition=partition),
-        )
+        await clear_partitions(self._port, self._ref, Op.CLEAR)
 
     def items(self, *, read: ReadLevel | None = None) -> AsyncIterator[tuple[Key, int]]:
         """Iterates over keys and numbers with ``async for``, in no particular order. Each page of up to 1,000
@@ -273,8 +270,8 @@ class CounterMap(KeyedHandle):
         ``limit`` entries (None: all). It reads only the entries that it returns, plus one page of each
         partition.
 
-        Each page is read atomically. An entry whose number changes meanwhile may come twice or not at
-        all."""
+        An entry that exists throughout comes exactly once, with the number that it had when the iteration
+        began. Raises Compacted if the loop is so slow that changes leave the history between two pages."""
         return self._iterate_by_number(limit, read, descending=True)
 
     def least_common(
@@ -283,20 +280,10 @@ class CounterMap(KeyedHandle):
         """Like :meth:`most_common`, with the lowest number first."""
         return self._iterate_by_number(limit, read, descending=False)
 
-    def _iterate_by_number(
-        self, limit: int | None, read: ReadLevel | None, *, descending: bool
-    ) -> MergedScan[tuple[Key, int]]:
+    def _iterate_by_number(self, limit: int | None, read: ReadLevel | None, *, descending: bool) -> Ranking:
         if limit is not None and check_int64(limit, "limit") < 0:
             raise ValueError(f"limit is not negative, as {limit} is")
-        return MergedScan(
-            self._port,
-            self._ref,
-            QueryOp.RANKS,
-            _decode_rank,
-            descending=descending,
-            read=read or self._read,
-            most=limit,
-        )
+        return Ranking(self._port, self._ref, descending=descending, read=read or self._read, most=limit)
 
 
 publish(CounterMap)

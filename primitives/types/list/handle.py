@@ -8,29 +8,31 @@ from quorate.primitives.errors import Code
 from quorate.primitives.handles.forms import SoughtValue
 from quorate.primitives.handles.gathering import call_outside_transaction
 from quorate.primitives.handles.handle import LINEARIZABLE, ReadLevel, check_int64
-from quorate.primitives.handles.many import PartitionScan, encode_all, split_into_commands
+from quorate.primitives.handles.many import (
+    BulkWrite,
+    QuerySource,
+    check_collection,
+    encode_all,
+    retry_if_recreated,
+    split_into_commands,
+)
 from quorate.primitives.handles.marks import READ, WRITE, single_request
 from quorate.primitives.handles.values import PLAIN, Codec, V
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
 from quorate.primitives.handles.watching import PinnedHandle, Watch
 from quorate.primitives.public import publish
+from quorate.primitives.types.list.handle_reading import Elements, decode_index, find_encoded
 from quorate.primitives.types.list.machine import INSERT_MANY_MAX, INSERTED, ListMachine, Op, QueryOp
 from quorate.primitives.types.list.machine_sequence import ITEM_BYTES
-from quorate.primitives.wire.limits import PAGE_ROWS_MAX
-from quorate.primitives.wire.pages import decode_page
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import U64
 from quorate.primitives.wire.unreadable import Unreadable
 
 
-def _decode_index(data: bytes) -> int:
-    return int(U64.unpack(data)[0])
-
-
 def _build_event_shape(codec: Codec) -> EventShape:
     return EventShape(
         value=codec.read,
-        key=_decode_index,
+        key=decode_index,
         kinds={INSERTED: "inserted"},
         page=QueryOp.PAGE,
         is_indexed=True,
@@ -94,11 +96,13 @@ class List(PinnedHandle[V]):
 
     async def extend(self, values: Iterable[V]) -> None:
         """Appends the values in their order. The call is split into commands. Each command atomically appends
-        up to 200 values and 1 MiB. If the call fails, the first commands may have taken effect. In Python, a
-        single ``str`` is iterated by character; pass ``[value]``."""
-        encoded = await encode_all(self._port, self._codec.encode, values)
-        for batch in split_into_commands(self._port, encoded, INSERT_MANY_MAX):
-            await self._port.command(self._ref, Op.APPEND, [*map(len, batch)], b"".join(batch))
+        up to 200 values and 1 MiB. If the call fails, the first commands may have taken effect."""
+        encoded = await encode_all(
+            self._port, self._codec.encode, check_collection(values, "extend", "values")
+        )
+        with BulkWrite(self._port) as bulk:
+            for batch in split_into_commands(self._port, encoded, INSERT_MANY_MAX):
+                await bulk.send(self._port.command(self._ref, Op.APPEND, [*map(len, batch)], b"".join(batch)))
 
     @single_request(READ)
     async def get(self, index: int, *, read: ReadLevel | None = None) -> V:
@@ -154,12 +158,9 @@ class List(PinnedHandle[V]):
         """Returns the index of the first element from ``start`` on that equals ``value``, or None. The values
         1, 1.0 and True count as different; the order of dicts' keys does not matter.
 
-        Each query searches 2,000 elements atomically, so an element that moves meanwhile may be missed.
-        For a value that contains a dict with several keys, the client reads the elements itself, like
-        :meth:`slice`.
-
-        In a long list, this call and :meth:`remove` can miss an element while other clients remove
-        earlier ones. Hold a lock around changes, or use a sorted map.
+        Each query searches 2,000 elements. The search misses no element that exists throughout, even if its
+        index changes. For a value that contains a dict with several keys, the client reads the elements
+        itself, like :meth:`slice`.
         """
         if check_int64(start, "start") < 0:
             raise ValueError(f"start is not negative, as {start} is")
@@ -170,37 +171,23 @@ class List(PinnedHandle[V]):
         """Finds the first element that equals ``value``, from the index ``start`` on. Returns its index, and
         the id of the event that set it. Returns None if there is no such element."""
         sought = SoughtValue(self._codec, value)
-        if sought.has_other_encodings:
-            return await self._find_by_scanning(sought, start, read)
-        while True:
-            answer = await self._port.query(self._ref, QueryOp.FIND, [start], sought.encoded, read=read)
-            if answer is None or answer.code != Code.OK:
-                return None
-            start = _decode_index(answer.result[: U64.size])
-            if len(answer.result) > U64.size:
-                return start, answer.result[U64.size :]
 
-    async def _find_by_scanning(
-        self, sought: SoughtValue, start: int, read: ReadLevel
-    ) -> tuple[int, bytes] | None:
-        """Finds a value that may be stored in another encoding, by reading the elements and comparing them in
-        the client. Returns the index and the event id of the first match, or None."""
-        after = U64.pack(start - 1) if start else b""
-        has_more = True
-        while has_more:
-            answer = await self._port.query(self._ref, QueryOp.PAGE, [after, PAGE_ROWS_MAX, True], read=read)
-            if answer is None:
-                return None
-            rows, has_more = decode_page(answer.result)
-            for after, row in rows:
-                if sought.matches(row[ITEM_BYTES:]):
-                    return _decode_index(after), row[:ITEM_BYTES]
-        return None
+        async def search() -> tuple[int, bytes] | None:
+            source = QuerySource(self._port, self._ref, read)
+            if not sought.has_other_encodings:
+                return await find_encoded(source, sought.encoded, start)
+            # The value may be stored in another encoding, so the client must compare the elements.
+            async for index, row in Elements(source, lambda key, row: (decode_index(key), row), start):
+                if index >= start and sought.matches(row[ITEM_BYTES:]):
+                    return index, row[:ITEM_BYTES]
+            return None
+
+        return await retry_if_recreated(self._ref, search)
 
     async def size(self, *, read: ReadLevel | None = None) -> int:
         """Returns the number of elements."""
         answer = await self._port.query(self._ref, QueryOp.SIZE, [], read=read or self._read)
-        return 0 if answer is None else _decode_index(answer.result)
+        return 0 if answer is None else decode_index(answer.result)
 
     async def clear(self) -> None:
         """Removes all elements, at once."""
@@ -211,21 +198,17 @@ class List(PinnedHandle[V]):
     ) -> AsyncIterator[V]:
         """Iterates with ``async for`` over the elements from ``start`` up to but not including ``stop``
         (None: to the end). Neither index may be negative. Each page of up to 1,000 elements and 256 KiB is
-        read atomically. If other clients insert or remove elements meanwhile, some elements may come twice or
-        not at all."""
+        read atomically.
+
+        If clients insert or remove elements meanwhile, the loop goes on after the last element that it has
+        read, so no element comes twice or is skipped. It ends after ``stop - start`` elements. Raises
+        Compacted if the loop is so slow that these changes leave the history between two pages."""
         for bound in (start, 0 if stop is None else stop):
             if check_int64(bound, "an end of a slice") < 0:
                 raise ValueError(f"an end of a slice is not negative, as {bound} is")
-        return PartitionScan(
-            self._port,
-            self._ref,
-            QueryOp.PAGE,
-            lambda _, row: self._codec.read(row[ITEM_BYTES:]),
-            values=True,
-            read=read or self._read,
-            after=U64.pack(start - 1) if start else b"",
-            most=None if stop is None else max(stop - start, 0),
-        )
+        source = QuerySource(self._port, self._ref, read or self._read)
+        most = None if stop is None else max(stop - start, 0)
+        return Elements(source, lambda _, row: self._codec.read(row[ITEM_BYTES:]), start, most)
 
     def __aiter__(self) -> AsyncIterator[V]:
         """Iterates over all elements; see :meth:`slice`."""

@@ -8,6 +8,7 @@ from typing import TypeVar
 
 from quorate.primitives.handles.gathering import refuse_in_transaction
 from quorate.primitives.handles.handle import LINEARIZABLE, ReadLevel, run_concurrently
+from quorate.primitives.handles.many import BulkWrite
 from quorate.primitives.handles.ranges import Bounds, Items, Ranges, append, count_as_step, find_end, pop_end
 from quorate.primitives.handles.ranges import Page as Page
 from quorate.primitives.handles.values import V
@@ -221,8 +222,14 @@ class SortedMap(Map[V]):
         refuse_in_transaction(self._port, "it lists and then removes: give a step for each key")
         bounds = Bounds.for_removal(start, end, prefix)
         removed = 0
-        async for page in self._iter_pages(_decode_row_key, bounds, None, False, LINEARIZABLE, values=False):
-            removed += sum(await run_concurrently([partial(self.remove, key) for key in page.items]))
+        pages = self._iter_pages(_decode_row_key, bounds, None, False, LINEARIZABLE, values=False)
+
+        async def remove(key: Key) -> bool:
+            return await bulk.send(self.remove(key))
+
+        with BulkWrite(self._port) as bulk:
+            async for page in pages:
+                removed += sum(await run_concurrently([partial(remove, key) for key in page.items]))
         return removed
 
     def _iter_pages(

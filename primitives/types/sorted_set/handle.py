@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator
 
 from quorate.primitives.handles.gathering import refuse_in_transaction
 from quorate.primitives.handles.handle import LINEARIZABLE, ReadLevel
+from quorate.primitives.handles.many import BulkWrite
 from quorate.primitives.handles.ranges import (
     Bounds,
     Items,
@@ -184,8 +185,9 @@ class SortedSet(Set):
         refuse_in_transaction(self._port, "it lists and then removes: use discard_all()")
         bounds = Bounds.for_removal(start, end, prefix)
         removed = 0
-        async for page in self._iter_pages(bounds, None, False, LINEARIZABLE):
-            removed += await self.discard_all(page.items)
+        with BulkWrite(self._port) as bulk:
+            async for page in self._iter_pages(bounds, None, False, LINEARIZABLE):
+                removed += await bulk.send(self.discard_all(page.items))
         return removed
 
     def _iter_pages(

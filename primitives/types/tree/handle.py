@@ -12,7 +12,7 @@ from quorate.primitives.errors import Code, QuorateError, Retry
 from quorate.primitives.handles.gathering import refuse_in_transaction
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, check_revision
 from quorate.primitives.handles.holding import BoundEntries
-from quorate.primitives.handles.many import PartitionScan
+from quorate.primitives.handles.many import BulkWrite, PartitionScan
 from quorate.primitives.handles.marks import READ, WRITE, single_request
 from quorate.primitives.handles.ranges import Bounds, Items, Ranges
 from quorate.primitives.handles.updates import prepare_update
@@ -259,13 +259,14 @@ class Tree(WatchedHandle, Generic[V]):
         encoded_path = _encode_node_path(path)
         flags, expected = (0, 0) if revision is None else (Flag.IF_REVISION, check_revision(revision))
         args = [encoded_path, flags | Flag.RECURSIVE * recursive, expected]
-        answer = await self._port.command(self._ref, Op.REMOVE, args)
-        if answer.code != Code.OK:
-            if answer.result == HAS_CHILDREN:
-                raise HasChildren(f"{path!r} has children: remove them first, or use recursive=True")
-            return False
-        while answer.code == Code.OK and answer.result:
-            answer = await self._port.command(self._ref, Op.REMOVE, args)
+        with BulkWrite(self._port) as bulk:
+            answer = await bulk.send(self._port.command(self._ref, Op.REMOVE, args))
+            if answer.code != Code.OK:
+                if answer.result == HAS_CHILDREN:
+                    raise HasChildren(f"{path!r} has children: remove them first, or use recursive=True")
+                return False
+            while answer.code == Code.OK and answer.result:
+                answer = await bulk.send(self._port.command(self._ref, Op.REMOVE, args))
         if answer.code != Code.OK:  # Another client removed the rest, or set the node's value.
             return False
         for key in [key for key in self._session_nodes if key.startswith(encoded_path)]:

@@ -93,7 +93,7 @@ async def test_the_first_entries_by_number_take_one_page(
 
 async def test_a_multiset_never_gives_more_than_it_has(port: LocalPort) -> None:
     of = CounterMap(port, "", "c")
-    await of.add_many("abracadabra")
+    await of.add_many(list("abracadabra"))
     assert await everything(of) == Counter("abracadabra")
     assert await of.discard("a", 2) == 2
     assert await of.discard("a", 9) == 3

@@ -36,7 +36,7 @@ async def seconds(count: int) -> float:
     port: Any = Immediate()
     items = {at.to_bytes(4, "big"): b"" for at in range(count)}
     began = time.process_time()
-    await List(port, "", "l").extend(items)
+    await List(port, "", "l").extend(items.keys())
     await Map(port, "", "m").put_many(items)
     await Set(port, "", "s").add_all(items)
     return (time.process_time() - began) / count

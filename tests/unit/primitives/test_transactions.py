@@ -322,7 +322,7 @@ MAP = {
 }
 SET = {
     "add": ("b",),
-    "add_all": ("bc",),
+    "add_all": (["b", "c"],),
     "clear": (),
     "contains": ("a",),
     "discard_all": (["a"],),

@@ -24,7 +24,7 @@ class Port:
         ref.resolve(Resolved(PrimitiveId(0, 1), len(self.keys), b""))
         return len(self.keys)
 
-    async def query(self, ref, op, args, *, key, partition, read):
+    async def query(self, ref, op, args, body, *, key, partition, read):
         await trio.sleep(1)
         rows = [(key, b"") for key in self.keys[partition] if key > args[0]]
         return SimpleNamespace(result=encode_page(rows, min(2, args[1]), 1000))

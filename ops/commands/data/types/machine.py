@@ -22,6 +22,7 @@ from quorate.ops.cli.values import show
 from quorate.ops.commands.data.following import declare_watch
 from quorate.ops.commands.data.typed import Commands, Option, usage_errors
 from quorate.primitives.errors import CommandRefused, ConfigMismatch, QuorateError, UpgradeNeeded
+from quorate.primitives.handles.many import BulkWrite
 from quorate.primitives.types.machine.handle import Machine
 from quorate.primitives.wire.together import SEPARATOR, format_name
 
@@ -191,19 +192,20 @@ async def _handle_failed(
     if not await machine.exists():
         return None
     handled, code = 0, DONE
-    for id in ids or [one.id async for one in machine.failed()]:
-        try:
-            if await action(id):
-                handled += 1
-            elif not all:  # With --all, an earlier retry may have cancelled this call.
-                notice(f"there is no failed call {id}")
-                code = code or NOT_FOUND
-        except QuorateError as error:
-            # Only these two types come from the retried method.
-            if type(error) not in (QuorateError, CommandRefused):
-                raise
-            notice(f"call {id} is kept: {one_line(error)}")
-            code = FAILED
+    with BulkWrite() as bulk:
+        for id in ids or [one.id async for one in machine.failed()]:
+            try:
+                if await bulk.send(action(id)):
+                    handled += 1
+                elif not all:  # With --all, an earlier retry may have cancelled this call.
+                    notice(f"there is no failed call {id}")
+                    code = code or NOT_FOUND
+            except QuorateError as error:
+                # Only these two types come from the retried method.
+                if type(error) not in (QuorateError, CommandRefused):
+                    raise
+                notice(f"call {id} is kept: {one_line(error)}")
+                code = FAILED
     return Answer({"name": machine.name, field: handled}, str(handled), code)
 
 

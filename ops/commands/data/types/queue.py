@@ -27,7 +27,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from quorate.ops.cli.arguments import ABSENT, Positive, ValueArgument, Whole
-from quorate.ops.cli.exits import CONDITION, Failure, one_line
+from quorate.ops.cli.exits import CONDITION, UNKNOWN, Failure, one_line
 from quorate.ops.cli.output import Answer, Rows, answer_with, first
 from quorate.ops.commands.data.following import declare_watch
 from quorate.ops.commands.data.typed import Commands, Option, declare_contents
@@ -48,7 +48,7 @@ app: Final = commands.app
 async def offer(queue: Queue, value: ValueArgument, /, *more: ValueArgument) -> Answer:
     """Add elements at the end.
 
-    Exit code 4: the queue is full.
+    Exit code 4: the queue is full. Exit code 6: it became full after some of the elements were added.
 
     Parameters
     ----------
@@ -58,6 +58,9 @@ async def offer(queue: Queue, value: ValueArgument, /, *more: ValueArgument) -> 
     try:
         await queue.offer_many([value, *more])
     except QueueFull as full:
+        if full.offered:
+            text = f"the queue {queue.name!r} is full; only the first {full.offered} elements were added"
+            raise Failure(text, UNKNOWN) from None
         raise Failure(one_line(full), CONDITION) from None
     return Answer({"name": queue.name, "offered": 1 + len(more)})
 

@@ -65,6 +65,7 @@ from quorate.primitives.errors import PermissionDenied, ProtocolError, Unavailab
 from quorate.primitives.handles.grace import GRACE_S
 from quorate.primitives.handles.handle import run_concurrently
 from quorate.primitives.handles.holding import Held
+from quorate.primitives.handles.many import BulkWrite
 from quorate.primitives.types.work_queue.handle import Task, WorkQueue
 from quorate.primitives.types.work_queue.handle_failures import DEFAULT_BLOCK_PAUSE, make_retry_policy
 from quorate.primitives.wire.together import format_name
@@ -290,12 +291,14 @@ async def retry(queue: WorkQueue, id: Whole | None = None, /, *, all: Flag = Fal
         return Answer({"name": queue.name, "id": id, "retried": True}) if await queue.retry(id) else None
     # List all ids before retrying any, so that a task which dies again is not retried forever.
     ids, retried = [task.id async for task in queue.dead_letters()], 0
-    for start in range(0, len(ids), _RETRY_BATCH_SIZE):
-        retried += sum(
-            await run_concurrently(
-                [partial(queue.retry, id) for id in ids[start : start + _RETRY_BATCH_SIZE]]
-            )
-        )
+
+    async def retry_one(id: int) -> bool:
+        return await bulk.send(queue.retry(id))
+
+    with BulkWrite() as bulk:
+        for start in range(0, len(ids), _RETRY_BATCH_SIZE):
+            batch = ids[start : start + _RETRY_BATCH_SIZE]
+            retried += sum(await run_concurrently([partial(retry_one, id) for id in batch]))
     return answer_with(name=queue.name, retried=retried)
 
 
