@@ -131,6 +131,8 @@ def explain(error: BaseException) -> tuple[int, str]:
         return error.code, str(error)
     if isinstance(error, SystemExit):
         return error.code if isinstance(error.code, int) else FAILED, ""
+    if isinstance(error, QuorateError) and error.retry != type(error).retry:  # A bulk call has done a part.
+        return UNKNOWN, _use_option_names(one_line(error))
     for kind, code in _EXIT_CODES:
         if isinstance(error, kind):
             return code, "" if code in (INTERRUPTED, BROKEN_PIPE) else _use_option_names(one_line(error))

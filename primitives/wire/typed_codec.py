@@ -52,6 +52,7 @@ import msgspec.inspect
 
 from quorate.primitives.errors import TooLarge
 from quorate.primitives.wire.codec import (
+    Extent,
     as_builtin,
     check_no_hidden_values,
     decode_value,
@@ -68,6 +69,7 @@ Path = tuple[object, ...]
 
 _SCALARS: Final = frozenset((type(None), bool, int, str, bytes))
 """Types whose values have exactly one stored form."""
+_SIZED_TYPES: Final = (list, dict, tuple, set, frozenset, bytearray, bytes, str)
 _STRING_TYPES: Final = (UUID, time, timedelta)
 """Types that msgspec converts to their standard string form."""
 _SELF_PARSING_TYPES: Final = (PurePath, IPv4Address, IPv6Address, IPv4Network, IPv6Network)
@@ -94,10 +96,11 @@ class _Form(NamedTuple):
     is_sent: bool = False
     """Whether user code will parse the result itself, for example with ``model_validate``. A model's fields
     then need their aliases."""
+    extent: Extent | None = None
+    """Stops the conversion of a value that is far too large."""
 
 
 _UNCHANGED_FORM: Final = _Form(is_normal=False, is_sorted=False)
-_SENT_FORM: Final = _Form(is_normal=False, is_sorted=False, is_sent=True)
 _NORMAL_FORM: Final = _Form(is_normal=True, is_sorted=False)
 _COMPARISON_FORM: Final = _Form(is_normal=True, is_sorted=True)
 
@@ -152,7 +155,7 @@ class TypedCodec(Codec):
         return None
 
     def _encode_and_verify(self, value: Any, normal: bool) -> bytes:
-        first_encoding = encode_value(_to_stored(value, (), _UNCHANGED_FORM))
+        first_encoding = encode_value(_to_stored(value, (), _Form(False, False, extent=Extent())))
         round_tripped = self._read_back(first_encoding)
         if difference := _describe_difference(value, round_tripped, ()):
             raise TypeError(f"the value cannot be stored with {self._name}: {difference}")
@@ -348,7 +351,7 @@ def _format_error(error: Any) -> str:
 
 def to_plain_form(value: Any) -> Any:
     """Converts a value to plain lists, dicts and scalars. Raises TypeError or TooLarge."""
-    return _to_stored(value, (), _SENT_FORM)
+    return _to_stored(value, (), _Form(False, False, is_sent=True, extent=Extent()))
 
 
 def check_models(value: Any) -> None:
@@ -370,7 +373,10 @@ def _to_stored(value: Any, path: Path, form: _Form) -> Any:
         raise TooLarge(f"the value is nested deeper than {VALUE_DEPTH_MAX} levels")
     if isinstance(value, Enum):
         return _to_stored(value.value, path, form)
-    if (fields := fields_of(value)) is not None:
+    fields = fields_of(value)
+    if form.extent is not None and (fields or isinstance(value, _SIZED_TYPES)):
+        form.extent.add(len(fields or value))
+    if fields is not None:
         if _is_model(type(value)):
             return _to_stored(_with_sorted_fields(value, _dump_model(value, form), form), path, form)
         return _record_to_stored(value, fields, path, form)

@@ -28,6 +28,7 @@ from quorate.primitives.handles.handle import LINEARIZABLE, ReadLevel, check_int
 from quorate.primitives.handles.items import TurnLock
 from quorate.primitives.handles.lasting import retry_transient
 from quorate.primitives.handles.many import (
+    BulkWrite,
     PartitionScan,
     QuerySource,
     check_collection,
@@ -503,10 +504,11 @@ class Log(PinnedHandle[V]):
             self._port, self._codec.encode, check_collection(values, "append_many", "values")
         )
         indexes: list[int] = []
-        for batch in split_into_commands(self._port, encoded, APPEND_MAX):
-            answer = await self._port.command(self._ref, Op.APPEND, [*map(len, batch)], b"".join(batch))
-            start = _decode_index(answer.result)
-            indexes += range(start, start + len(batch))
+        with BulkWrite(self._port) as bulk:
+            for batch in split_into_commands(self._port, encoded, APPEND_MAX):
+                command = self._port.command(self._ref, Op.APPEND, [*map(len, batch)], b"".join(batch))
+                start = _decode_index((await bulk.send(command)).result)
+                indexes += range(start, start + len(batch))
         return indexes
 
     @single_request(READ, taskless=True)

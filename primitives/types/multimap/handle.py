@@ -22,8 +22,8 @@ from quorate.primitives.handles.items import PagedIterator
 from quorate.primitives.handles.many import (
     PartitionScan,
     QuerySource,
-    call_all_partitions,
     check_collection,
+    clear_partitions,
     encode_all,
     query_all,
     send_many,
@@ -364,9 +364,7 @@ class Multimap(WatchedHandle, Generic[V]):
     async def clear(self) -> None:
         """Removes all values of all keys. The partitions are cleared separately, not atomically."""
         await wait_for_turn(self._port, self._ref)
-        await call_all_partitions(
-            self._port, self._ref, lambda p: self._port.command(self._ref, Op.CLEAR, [], partition=p)
-        )
+        await clear_partitions(self._port, self._ref, Op.CLEAR)
 
     def items(self, *, read: ReadLevel | None = None) -> AsyncIterator[tuple[Key, V]]:
         """Iterates with ``async for`` over (key, value) pairs. The values of one key are yielded

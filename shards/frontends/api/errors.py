@@ -93,8 +93,7 @@ def describe_error(error: BaseException) -> dict[str, Any]:
     kind = next((base.__name__ for base in type(error).__mro__ if base.__name__ in SCHEMA.errors), "")
     index = getattr(error, "index", 0) or getattr(error, "offered", 0) or getattr(error, "first", 0)
     cause = describe_error(error.__cause__) if kind == "NotApplied" and error.__cause__ else None
-    retry = Retry.AMBIGUOUS if kind == "QueueFull" and index else error.retry
-    return {"kind": kind or "Failed", "message": text, "retry": retry, "index": index, "cause": cause}
+    return {"kind": kind or "Failed", "message": text, "retry": error.retry, "index": index, "cause": cause}
 
 
 def failure_of(error: BaseException) -> Failure:
