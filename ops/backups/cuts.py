@@ -1,27 +1,26 @@
-"""Opens a consistent set of backup cursors, one on each data group. Together the cursors show each
-cross-group transaction either completely or not at all.
+"""Opens a *cut*: one backup cursor on each data group, which together show one moment of the cluster.
 
-Such a set of cursors is a *cut*. Opening a cut takes three rounds. First, every group pauses the COMMIT and
-FORGET steps of two-phase commit. Then every leader opens a cursor. Finally, every group resumes. So no
-decision row (the record of a commit) appears or vanishes while the cursors are being opened.
+Opening a cut takes three rounds:
 
-- If a transaction committed before the pause, each of its other slots had prepared by then. That slot's
-  cursor shows either the finished steps, or a reservation. In the second case the decision row still exists.
-- Otherwise the transaction has no decision row, and no slot has run its steps.
+1. Every group pauses the COMMIT and FORGET steps of two-phase commit (``two_phase/pauses.py``).
+2. Every leader freezes its log, applies the entries that it has proposed, and opens a cursor.
+3. Every leader confirms that its group's revision is still that of the cursor, and resumes.
 
+The third round begins only after the second has ended. So between the two, all groups are in the states that
+their cursors show. Writes wait only from a group's second round to its third.
+
+At that moment, a transaction across groups may have reservations. It has committed if it has a decision row.
 A restore therefore runs the reservations that have a decision row, and drops the others.
 
-A pause expires after a timeout, in case the backup process dies. The timeout is 2 s plus 10 ms for each
-group. The second try doubles it, the third triples it, and so on. Safety does not depend on the timeout,
-because each group confirms in the third round that it was still paused. Slots may move between paused groups.
-A cut is invalid if it misses a slot. It is also invalid if a group was created meanwhile, because that group
-did not pause.
+Pauses and freezes expire, in case the backup process dies. The timeout is 2 s plus 10 ms for each group. The
+second try doubles it, the third triples it, and so on. Safety depends neither on the timeout nor on the
+freeze, because the third round notices any change. A cut is invalid if it misses a slot. It is also invalid
+if a group was created meanwhile, because that group did not take part.
+
+A leader of release 1.3 freezes nothing, and confirms only the pause. Its cursor may show another moment, but
+the pauses keep each transaction whole.
 
 A cursor stays on its node when the leadership moves. If the node dies, all groups need a new cut.
-
-A cluster that has never run a cross-group transaction needs no cut. Once a group has taken part in such a
-transaction, it can be read only through a cut. So a backup without a cut never contains part of a cross-group
-transaction, even if the cluster's first one runs during the backup.
 """
 
 from __future__ import annotations
@@ -59,24 +58,6 @@ class CutLost(Exception):
     succeed. The message gives the reason."""
 
 
-async def is_cut_needed(client: Client, groups: Iterable[int]) -> bool:
-    """Returns whether any of the groups has taken part in a cross-group transaction. If so, the backup needs
-    a consistent cut. Raises Failure."""
-    for group in sorted(groups):
-        if await _has_had_transaction(client, group):
-            return True
-    return False
-
-
-async def _has_had_transaction(client: Client, group: int) -> bool:
-    try:
-        return bool(await administer(client, "backup", group, 0, PROBE))
-    except Failure as error:
-        if error.code != NOT_FOUND:
-            raise
-        return False  # The group was removed.
-
-
 class Cut:
     """One attempt to open and read a cut, which is a consistent set of cursors on all data groups. The
     methods raise :class:`CutLost` and Failure."""
@@ -99,7 +80,7 @@ class Cut:
         timeout of that pause."""
         next_group, groups = await self._fetch_groups()
         # Wait for every group's leader first, so that a leaderless group cannot keep the others paused.
-        await _for_each(groups, lambda group: _has_had_transaction(self._client, group))
+        await _for_each(groups, self._wait_for_leader)
         pause_ms = min(patience * (PAUSE_MS + PAUSE_MS_PER_GROUP * len(groups)), PAUSE_MS_MAX)
         with trio.move_on_after(pause_ms / 1000) as scope:
             await _for_each(groups, lambda group: self._pause(group, pause_ms))
@@ -114,6 +95,14 @@ class Cut:
 
     async def _fetch_groups(self) -> Any:
         return await administer(self._client, "backup", SYSTEM_GROUP, self._id, "groups")
+
+    async def _wait_for_leader(self, group: int) -> None:
+        try:
+            await administer(self._client, "backup", group, 0, PROBE)
+        except Failure as error:
+            if error.code != NOT_FOUND:
+                raise
+            raise CutLost(str(error)) from None
 
     async def _pause(self, group: int, pause_ms: int) -> None:
         self._tokens[group] = await self._ask("backup", group, "pause", pause_ms)

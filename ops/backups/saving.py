@@ -18,14 +18,13 @@ import trio
 import xxhash
 
 from quorate.ops.backups.archive import CHUNKS, BackupWriter, Kind, count_entries
-from quorate.ops.backups.cuts import Cut, CutLost, is_cut_needed
+from quorate.ops.backups.cuts import Cut, CutLost
 from quorate.ops.backups.retention import PART_SUFFIX, check_replaceable, next_backup_path, remove_old
 from quorate.ops.cli.common import administer
-from quorate.ops.cli.exits import NOT_FOUND, UNAVAILABLE, Failure
+from quorate.ops.cli.exits import UNAVAILABLE, Failure
 from quorate.primitives.wire.ids import SYSTEM_GROUP
 from quorate.router.client.client import Client
-from quorate.shards.engine.snapshots.backups import NEEDS_CUT, StateHead, decode_state_end, decode_state_head
-from quorate.shards.node.offline.restoring import find_missing_slots
+from quorate.shards.engine.snapshots.backups import StateHead, decode_state_end, decode_state_head
 from quorate.shards.storage.store.directory_lock import AlreadyLocked, DirectoryLock
 from quorate.shards.storage.store.foreign_folders import give_to_owner, open_to_write, refuse_links
 from quorate.shards.storage.store.small_file import sync_directory
@@ -35,8 +34,7 @@ CHUNK_BYTES: Final = 512 << 10
 _CHUNK_BYTES_MIN: Final = CHUNK_BYTES // 4
 _CHUNK_BYTES_MAX: Final = CHUNK_BYTES * 4
 _TRIES_MAX: Final = 10
-"""The maximum number of attempts to read a group from the beginning. It also limits how often groups are
-reread because their slots have moved."""
+"""The maximum number of attempts to take a cut, and to read group 0."""
 _PAUSE_S: Final = 0.2
 _ROW: Final = struct.Struct(">II")
 
@@ -68,9 +66,8 @@ async def save(
     directory share the rows that have not changed. An earlier backup of this cluster is replaced once the new
     one is complete.
 
-    Each group is saved as of a single moment, but that moment differs between groups. The backup contains
-    each transaction either completely or not at all; see ``cuts.py``. ``keep`` is the number of backups to
-    keep in the directory. ``tell`` is a progress callback that is called before each group. Raises Failure.
+    The backup shows one moment of all primitives; see ``cuts.py``. ``keep`` is the number of backups to keep
+    in the directory. ``tell`` is a progress callback that is called before each group. Raises Failure.
     """
     with _open_destination(target) as (path, chunks):
         check_replaceable(path, (await client.shard_map()).cluster_id.hex())
@@ -212,18 +209,8 @@ class BackupJob:
         shard_map = await self._client.shard_map()
         about: dict[str, Any] = {"cluster": shard_map.cluster_id.hex(), "time": time.time()}
         await self._add(Kind.ABOUT, json.dumps(about).encode())
-        groups: set[int] = {group for group in shard_map.groups if group != SYSTEM_GROUP}
-        needs_cut = await is_cut_needed(self._client, groups)
-        if not needs_cut:
-            try:
-                await self._save_one_by_one(groups)
-            except Failure as error:
-                if str(error) != NEEDS_CUT:
-                    raise
-                needs_cut = True  # The cluster's first transaction across groups has just run.
-        if needs_cut:
-            await self._save_from_cut()
-        await self._save_group(SYSTEM_GROUP)
+        await self._save_from_cut()
+        await self._save_system_group()
 
     async def _save_from_cut(self) -> None:
         """Saves the data groups from one consistent cut, and retries with a new cut if that cut is lost. An
@@ -258,35 +245,16 @@ class BackupJob:
             raise CutLost(f"a late request has opened group {group} again")
         cut.mark_saved(group)
 
-    async def _save_one_by_one(self, groups: set[int]) -> None:
+    async def _save_system_group(self) -> None:
         for _ in range(_TRIES_MAX):
-            for done, group in enumerate(sorted(groups)):
-                self._report_progress((done, len(groups)))
-                await self._save_group(group)
-            missing = find_missing_slots(head.slots for head in self._heads.values())
-            if not missing:
-                break
-            # A slot is missing if it moved during the backup, from a group that was not yet read to a group
-            # that was already read.
-            shard_map = await self._client.shard_map()
-            groups = {shard_map.group(slot) for slot in missing}
-        else:
-            raise Failure("slots move between groups all the time: run `quorate pause`, and try again")
-
-    async def _save_group(self, group: int) -> None:
-        for _ in range(_TRIES_MAX):
-            read = partial(administer, self._client, "backup", group, secrets.randbits(62))
+            read = partial(administer, self._client, "backup", SYSTEM_GROUP, secrets.randbits(62))
             try:
                 async with aclosing(_read_rows(read)) as rows:
-                    await self._write_group(group, rows)
+                    await self._write_group(SYSTEM_GROUP, rows)
                 return
             except _Lost:  # The group has a new leader, so the transfer must start again.
                 await trio.sleep(_PAUSE_S)
-            except Failure as error:
-                if error.code != NOT_FOUND:
-                    raise
-                return  # The group was removed, and other groups have its slots.
-        raise Failure(f"the leader of group {group} changes all the time")
+        raise Failure(f"the leader of group {SYSTEM_GROUP} changes all the time")
 
     async def _write_group(self, group: int, rows: AsyncIterator[tuple[bytes, bytes]]) -> None:
         """Saves the state of a group. Raises :class:`_Lost` if the transfer must start again."""

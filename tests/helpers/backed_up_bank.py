@@ -41,6 +41,11 @@ class Bank:
         one, other = map(self.client.counter, self.slots)
         await self.client.transact(step(one.increment), step(other.decrement), across_groups=True)
 
+    async def transfer_by_plain_writes(self):
+        one, other = map(self.client.counter, self.slots)
+        await one.increment()
+        await other.decrement()
+
     async def move(self, slot, group):
         await administer(self.client, "slot-move", group, slot, slot)
         await until_slots_rest(self.client)

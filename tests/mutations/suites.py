@@ -195,7 +195,7 @@ SUITES: Final[dict[str, Files | Seeds]] = {
     # The store and snapshots.
     "store-unit": _units("store_rocks", "store_syncer", "store_logrecord"),
     "snapshots-unit": _units("snapshots"),
-    "backups-unit": _units("backup_cuts", "successors"),
+    "backups-unit": _units("backup_cuts", "pauses", "successors"),
     "tables-unit": _units("primitives_tables"),
     "history-properties": Files(("tests/properties/test_history_properties.py",)),
     "away": _world(_AWAY, 500),

@@ -4,6 +4,9 @@ all.
 While all groups are paused, the decision rows stay the same. Copies of the groups taken at any moments during
 the pause are consistent: in each slot, a decided attempt is either finished, or still has its reservation and
 its decision row.
+
+A leader also freezes its whole log while the cursors open (``ops/backups/cuts.py``). A leader of release 1.3
+does not, so the pause is what keeps transactions whole during an upgrade.
 """
 
 from __future__ import annotations
@@ -17,6 +20,7 @@ from quorate.primitives.host.rows.tables import BufferedTable
 from quorate.primitives.host.timers import Timers
 from quorate.primitives.replicated.machine import OK, Result
 from quorate.primitives.wire.ids import GROUP_SLOT
+from quorate.primitives.wire.records import U64
 
 EXPIRED: Final = "the pause of a group has expired"
 """The error text for an attempt to end a pause that has already ended. Never change this text: a backup
@@ -48,6 +52,12 @@ class CommitPauses:
     @property
     def tokens(self) -> list[bytes]:
         return sorted(self._load_pauses())
+
+    @property
+    def until_ms(self) -> int:
+        """The log time at which the last pause expires; 0 if there is none."""
+        # A timer's handle begins with its deadline.
+        return max([int(U64.unpack_from(timer)[0]) for timer in self._load_pauses().values()], default=0)
 
     def pause(self, token: bytes, until_ms: int) -> Result:
         """Begins a pause that lasts until ``until_ms``. Does nothing if a pause with this token is already

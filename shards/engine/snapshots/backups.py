@@ -11,10 +11,10 @@ keys:
 A piece may be asked for again, so a lost answer does no harm. A transfer ends with the group's leadership;
 the client then begins again. All transfers of a node share one limit in bytes per second.
 
-Once a group has taken part in a cross-group transaction, it is read only in a *cut*: the client opens the
-cursors of all groups under one number, and reads them afterwards (``ops/backups/cuts.py``). A cut's cursor
-cannot be reopened at the same point. So it stays open when the node loses the leadership, and even when the
-replica is destroyed.
+Data groups are read in a *cut*: the client opens the cursors of all groups under one number, and reads them
+afterwards (``ops/backups/cuts.py``). A cut's cursor cannot be reopened at the same point. So it stays open
+when the node loses the leadership, and even when the replica is destroyed. A group that has taken part in a
+cross-group transaction refuses to be read in any other way.
 """
 
 from __future__ import annotations
@@ -43,8 +43,8 @@ PIECE_BYTES_MAX: Final = 48 << 10
 UNKNOWN: Final = b""
 """The answer to a request for a backup piece if the node does not know the transfer or the piece."""
 PROBE: Final = 1 << 62
-"""A special piece number. Requesting it asks whether the group must be backed up in a consistent cut across
-groups."""
+"""A special piece number. Requesting it asks whether the group should be backed up in a cut. The command of
+release 1.3 takes a cut only if a group says so."""
 NEEDS_CUT: Final = (
     "this cluster runs transactions across groups, and this command could save half of one: "
     "save the backup with the `quorate` command of the nodes' release"
@@ -157,10 +157,12 @@ class _Cut:
     """This node's part of a cut. A cut is a backup that first opens cursors on all groups at one consistent
     point, and then reads them."""
 
-    __slots__ = ("asked_ms", "unread")
+    __slots__ = ("asked_ms", "frozen", "unread")
 
     def __init__(self) -> None:
         self.asked_ms = 0
+        self.frozen: Final[dict[GroupId, int]] = {}
+        """The groups whose log this cut has frozen, each with its cursor's revision; -1 until that opens."""
         self.unread: Final[dict[GroupId, _Transfer]] = {}
         """The open cursors from which the client has not requested a piece yet, by group."""
 
@@ -230,18 +232,28 @@ class Backups:
         return True
 
     def open(self, now_ms: int, driver: GroupDriver, cut: int, reply: Callable[[bytes], object]) -> bool:
-        """Opens a cursor on a group that this node leads, as part of the cut (consistent backup of all
-        groups) with the id ``cut``. ``reply`` is called in a later round with the encoded :class:`StateHead`,
-        or with no bytes if the leadership ends first. Returns False, without a reply, if too many backups are
+        """Freezes the log of a group that this node leads, and opens a cursor on the group as part of the cut
+        with the id ``cut``. ``reply`` is called in a later round with the encoded :class:`StateHead`, or with
+        no bytes if the leadership ends first. Returns False, without a reply, if too many backups are
         running."""
         if cut not in self._cuts:
             if self._is_full:
                 return False
             self._cuts[cut] = _Cut()
         self.keep(now_ms, cut)
+        self._cuts[cut].frozen[driver.group] = -1
+        driver.freeze_log(cut)
         self._starting[driver.group, cut] = reply
         self._groups.touch(driver)
         return True
+
+    def thaw(self, driver: GroupDriver, cut: int) -> bool:
+        """Lets a group's writes continue. Returns whether the group's state is still the one that the cut's
+        cursor shows. That answer counts only after a ReadIndex round."""
+        driver.thaw_log(cut)
+        self._groups.touch(driver)
+        cut_state = self._cuts.get(cut)
+        return cut_state is not None and cut_state.frozen.pop(driver.group, -1) == driver.applier.revision
 
     def read(
         self, now_ms: int, group: GroupId, cut: int, number: int, reply: Callable[[bytes], object]
@@ -262,8 +274,13 @@ class Backups:
         return cut_state is not None
 
     def close(self, cut: int) -> None:
-        """Frees the cursors of the cut (consistent backup of all groups) with the id ``cut``."""
-        self._cuts.pop(cut, None)
+        """Frees the cursors of the cut (consistent backup of all groups) with the id ``cut``, and ends its
+        freezes."""
+        if cut in self._cuts:
+            for group in list(self._cuts[cut].frozen):
+                if group in self._groups.all:
+                    self.thaw(self._groups.all[group], cut)
+            del self._cuts[cut]
         for key in [key for key in (*self._starting, *self._transfers) if key[1] == cut]:
             self._end_transfer(key)
 
@@ -334,7 +351,10 @@ class Backups:
         driver = self._groups.all[key[0]]
         if driver.applying.is_dirty or not driver.has_applied_inherited:
             return  # The store does not have the applied state yet, or the leader lacks acknowledged entries.
-        reply, cut = self._starting.pop(key), self._cuts.get(key[1])
+        cut = self._cuts.get(key[1])
+        if cut is not None and driver.is_freezing:
+            return
+        reply = self._starting.pop(key)
         # Since the request arrived, the group has joined a cross-group transaction, so its backup now needs a
         # consistent cut. The client will retry, and that retry is refused.
         if cut is None and needs_cut(driver):
@@ -349,6 +369,7 @@ class Backups:
             self._request_piece(now_ms, key, 0, reply)
         else:
             cut.unread[driver.group] = transfer
+            cut.frozen[driver.group] = head.revision
             reply(encode_state_head(head))
 
     def _add_transfer(self, key: tuple[GroupId, int], transfer: _Transfer) -> None:

@@ -1,19 +1,20 @@
-"""A backup has all of a transaction across groups or none, whatever happens while it is taken."""
+"""A backup shows one moment, with all of a transaction or none, whatever happens while it is taken."""
 
 from __future__ import annotations
 
 from contextlib import asynccontextmanager
+from functools import partial
 
 import pytest
 import trio
 
 import quorate
-from quorate.ops.backups import cuts
+from quorate.ops.backups import cuts, saving
 from quorate.ops.backups.streaming import stream_backup
 from quorate.ops.cli.common import administer
 from quorate.ops.commands.cluster.changes import until_slots_rest
 from quorate.primitives.host.two_phase.participant import TICK_MS
-from quorate.shards.engine.snapshots.backups import TRANSFERS_MAX
+from quorate.shards.engine.snapshots.backups import PROBE, TRANSFERS_MAX
 from tests.helpers.backed_up_bank import Bank
 from tests.helpers.replicas import NAMES, configs, members
 from tests.helpers.waiting import guard_each_wait
@@ -34,30 +35,57 @@ async def banking(folder, names=("n1",), groups=2):
             yield Bank(client, folder, await client.shard_map())
 
 
-async def test_a_backup_pauses_nothing_until_the_first_transaction_even_if_that_runs_meanwhile(tmp_path):
-    async with banking(tmp_path) as bank:
-        await bank.save()
-        assert all(type(asked[1]) is int for asked in bank.asked)
-        bank.before[2, 0] = bank.transfer
-        await bank.save()
-    assert await bank.restored() == [1, -1]
-
-
-async def test_no_transaction_commits_while_the_cursors_open(tmp_path):
+@pytest.mark.parametrize("write", [Bank.transfer, Bank.transfer_by_plain_writes])
+async def test_writes_wait_while_the_cursors_open_and_reads_do_not(tmp_path, write):
     async with banking(tmp_path) as bank, trio.open_nursery() as nursery:
         done = trio.Event()
 
         async def transfer():
-            await bank.transfer()
+            await write(bank)
             done.set()
 
         async def try_to_transfer():
+            assert await bank.client.counter(next(iter(bank.slots))).get() == 1
             nursery.start_soon(transfer)
             with trio.move_on_after(0.5):
                 await done.wait()
 
-        await bank.transfer()
+        await write(bank)
         bank.between_cursors = try_to_transfer
+        await bank.save()
+    assert (await bank.restored(), bank.cuts) == ([1, -1], 1)
+
+
+async def test_no_entry_expires_while_the_cursors_open(tmp_path):
+    async with banking(tmp_path) as bank:
+        await bank.transfer()
+        await bank.client.map("map").put_many(dict.fromkeys(range(50), 0), ttl=0.5)
+        bank.between_cursors = partial(trio.sleep, 0.6)
+        await bank.save()
+    assert bank.cuts == 1
+
+
+async def test_a_write_after_a_change_of_leaders_voids_the_cut(tmp_path):
+    """The new leader has no freeze, and the pause of commits is still there."""
+    async with banking(tmp_path, NAMES) as bank:
+
+        async def change():
+            other = (await administer(bank.client, "group", 1))["leader"] % len(NAMES) + 1
+            while await administer(bank.client, "group-transfer", 1, other):  # noqa: ASYNC110
+                await trio.sleep(0.05)
+            await bank.transfer_by_plain_writes()
+
+        await bank.transfer_by_plain_writes()
+        bank.between_cursors = change
+        await bank.save()
+    assert await bank.restored() == [2, -2]
+
+
+async def test_two_backups_at_once_void_no_cut_for_good(tmp_path):
+    async with banking(tmp_path) as bank, trio.open_nursery() as nursery:
+        await bank.transfer()
+        for name in "ab":
+            nursery.start_soon(saving.save, bank.client, tmp_path / name)
         await bank.save()
     assert await bank.restored() == [1, -1]
 
@@ -86,13 +114,14 @@ async def test_a_group_that_is_added_meanwhile_voids_the_cut(tmp_path):
     assert await bank.restored() == [1, -1]
 
 
-@pytest.mark.parametrize(("account", "target", "tries"), [(0, 2, 1), (1, 1, 2)], ids=["twice", "missed"])
-async def test_a_slot_that_moves_while_the_cursors_open_is_saved(tmp_path, account, target, tries):
+@pytest.mark.parametrize(("account", "target"), [(0, 2), (1, 1)])
+async def test_a_slot_that_begins_to_move_while_the_cursors_open_is_saved(tmp_path, account, target):
     async with banking(tmp_path) as bank:
         await bank.transfer()
-        bank.between_cursors = lambda: bank.move(list(bank.slots.values())[account], target)
+        slot = list(bank.slots.values())[account]
+        bank.between_cursors = lambda: administer(bank.client, "slot-move", target, slot, slot)
         await bank.save()
-    assert (await bank.restored(), bank.cuts) == ([1, -1], tries)
+    assert await bank.restored() == [1, -1]
 
 
 @pytest.mark.long("scenarios")
@@ -154,6 +183,11 @@ async def test_an_older_command_cannot_read_a_transactions_slot_wherever_it_move
         for group in (1, 2, 3):
             with pytest.raises(quorate.ProtocolError, match="command of the nodes' release"):
                 await bank.client.admin("backup", group, 2, 0)
+
+
+async def test_an_older_command_is_told_to_take_a_cut(tmp_path):
+    async with banking(tmp_path) as bank:
+        assert await bank.client.admin("backup", 1, 0, PROBE)
 
 
 async def test_bad_steps_of_a_cut_are_refused(tmp_path):
