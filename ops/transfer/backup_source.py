@@ -8,20 +8,22 @@ process exits.
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, closing, contextmanager
 from functools import lru_cache
 from pathlib import Path
 from typing import Any, Final
 
-from quorate.ops.backups.archive import BackupDamaged
-from quorate.ops.backups.restoring import BackupScan
+from quorate.ops.backups.archive import BackupDamaged, Kind
+from quorate.ops.backups.saving import BackupJob
 from quorate.ops.cli.exits import Failure, reported_as
 from quorate.ops.cli.progress import Progress
 from quorate.ops.transfer.sources import Primitive
 from quorate.primitives.errors import Code
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.host.applier import Applier, ApplierLimits
+from quorate.primitives.host.context import HOLDER
+from quorate.primitives.host.effects.records import BOOKKEEPING_TABLE, DUE_KEYS, PART_KEYS
 from quorate.primitives.host.partitions.catalog import (
     CatalogOp,
     decode_catalog_entry,
@@ -29,11 +31,16 @@ from quorate.primitives.host.partitions.catalog import (
     lookup_query,
 )
 from quorate.primitives.host.partitions.numbering import NameMark, decode_marks_page
+from quorate.primitives.host.rows.layout import TARGET, HostTable, host_prefix, prefix_end, table_prefix
 from quorate.primitives.levels import LEVEL
+from quorate.primitives.types.machine.machine import QueryOp
 from quorate.primitives.wire.ids import GROUP_SLOT, SYSTEM_GROUP, GroupId
 from quorate.primitives.wire.limits import PAGE_ROWS_MAX
-from quorate.primitives.wire.records import Query, decode_answer
+from quorate.primitives.wire.pages import decode_page
+from quorate.primitives.wire.records import U32, Query, decode_answer
+from quorate.router.client.client import Client
 from quorate.router.slots import slot_of_name, slot_of_partition
+from quorate.shards.engine.snapshots.wire import Part, decode_rows
 from quorate.shards.node.offline.ownership import keep_only_slots
 from quorate.shards.node.offline.reservations import find_committed_attempts, settle
 from quorate.shards.replica.system.machine import SystemMachine
@@ -74,6 +81,7 @@ class BackupSource:
         self._namespace: Final = namespace
         self._groups: Final = sorted(groups - {SYSTEM_GROUP})
         self._get_applier: Final = lru_cache(_OPEN_GROUPS_MAX)(self._open_settled_applier)
+        self._get_timer_targets: Final = lru_cache(_OPEN_GROUPS_MAX)(self._find_timer_targets)
         system = SystemMachine()
         machines = {**machines_of(SYSTEM_GROUP), SystemMachine.TYPE: system}
         Applier(SYSTEM_GROUP, _Rows(database, SYSTEM_GROUP), machines).query(state_query())
@@ -147,6 +155,32 @@ class BackupSource:
         )
         return self._query_slot_owner(target._replace(op=op, args=args, body=body))
 
+    async def find_pending_calls(self, ref: Reference) -> list[str]:
+        id = ref.only
+        assert id is not None
+        group, target = self._owners[id.slot][1], TARGET.pack(id.slot, *id, 0)
+        rows, holding = _Rows(self._database, group), host_prefix(id.slot, HostTable.HOLDING)
+        own = table_prefix(id.slot, id, 0, BOOKKEEPING_TABLE)
+        found = {
+            # A slot that has moved has a timer table of its own.
+            "timers": any(target in self._get_timer_targets(group, slot) for slot in (GROUP_SLOT, id.slot)),
+            "holds": any(
+                HOLDER.unpack_from(key, len(holding))[1:3] == id
+                for key, _ in rows.scan(holding, prefix_end(holding))
+            ),
+            "due calls": any(rows.scan(own + DUE_KEYS, own + PART_KEYS)),
+            "failed calls": bool(
+                decode_page(await self.ask(ref, 0, QueryOp.FAILED, [b"", 1, False], b""))[0]
+            ),
+        }
+        return [kind for kind, is_found in found.items() if is_found]
+
+    def _find_timer_targets(self, group: GroupId, slot: int) -> set[bytes]:
+        prefix = host_prefix(slot, HostTable.TIMER)
+        return {
+            row[: TARGET.size] for _, row in _Rows(self._database, group).scan(prefix, prefix_end(prefix))
+        }
+
     def _lookup_query(self, name: str) -> Query:
         return lookup_query(slot_of_name(self._salt, self._namespace, name), 0, self._namespace, name)
 
@@ -174,27 +208,63 @@ class BackupSource:
 
 
 @contextmanager
-def open_backup(path: Path, namespace: str) -> Iterator[BackupSource]:
-    """Reads and checks a whole backup. Raises Failure."""
+def _open_database(what: object) -> Iterator[sqlite3.Connection]:
     with closing(sqlite3.connect("")) as database:
         try:
-            with reported_as(Failure, BackupDamaged):
-                groups = _load_rows(database, BackupScan(path))
+            database.execute("PRAGMA journal_mode = OFF")
+            database.execute("CREATE TABLE state (grp INTEGER, key BLOB, value BLOB, PRIMARY KEY (grp, key))")
+            yield database
         except sqlite3.OperationalError as error:
-            raise Failure(f"cannot unpack {path}: {error}; set TMPDIR to a directory with space") from None
-        yield BackupSource(database, groups, namespace)
+            raise Failure(f"cannot unpack {what}: {error}; set TMPDIR to a directory with space") from None
 
 
-def _load_rows(database: sqlite3.Connection, reading: BackupScan) -> set[GroupId]:
-    database.execute("PRAGMA journal_mode = OFF")
-    database.execute("CREATE TABLE state (grp INTEGER, key BLOB, value BLOB, PRIMARY KEY (grp, key))")
+def _store_rows(database: sqlite3.Connection, group: GroupId, rows: list[tuple[bytes, bytes]]) -> None:
+    if not rows:  # An empty batch starts a group, which a backup may contain twice.
+        database.execute("DELETE FROM state WHERE grp = ?", (group,))
+    database.executemany("REPLACE INTO state VALUES (?, ?, ?)", [(group, *row) for row in rows])
+
+
+@contextmanager
+def open_backup(path: Path, namespace: str) -> Iterator[BackupSource]:
+    """Reads and checks a whole backup. Raises Failure."""
+    from quorate.ops.backups.restoring import BackupScan  # Imported late, as it needs RocksDB.
+
     groups: set[GroupId] = set()
-    with Progress("parts of the backup read", guesses=False) as progress:
-        for saved, rows in reading.steps():
-            if not rows:  # An empty batch starts a group, which a backup may contain twice.
+    with _open_database(path) as database:
+        with (
+            reported_as(Failure, BackupDamaged),
+            Progress("parts of the backup read", guesses=False) as progress,
+        ):
+            reading = BackupScan(path)
+            for saved, rows in reading.steps():
                 groups.add(saved.group)
-                database.execute("DELETE FROM state WHERE grp = ?", (saved.group,))
-            database.executemany("REPLACE INTO state VALUES (?, ?, ?)", [(saved.group, *row) for row in rows])
+                _store_rows(database, saved.group, rows)
+                progress.advance()
+        database.commit()
+        yield BackupSource(database, groups.difference(reading.removed), namespace)
+
+
+@asynccontextmanager
+async def take_backup(client: Client, namespace: str) -> AsyncIterator[BackupSource]:
+    """Takes a backup of a running cluster, which lasts until the block ends. Raises Failure or
+    QuorateError."""
+    groups: set[GroupId] = set()
+    group = SYSTEM_GROUP
+
+    async def add(kind: int, content: bytes) -> None:
+        nonlocal group
+        if kind == Kind.GROUP:
+            group = GroupId(U32.unpack_from(content)[0])
+            groups.discard(group)
+            _store_rows(database, group, [])
+        elif kind == Kind.ROWS:
+            _store_rows(database, group, list(decode_rows(bytes((Part.ROWS,)) + content)))
             progress.advance()
-    database.commit()
-    return groups.difference(reading.removed)
+        elif kind == Kind.GROUP_END:
+            groups.add(group)
+
+    with _open_database("the cluster's backup") as database:
+        with Progress("parts of the backup read", guesses=False) as progress:
+            await BackupJob(client, add, lambda _: None).run()
+        database.commit()
+        yield BackupSource(database, groups, namespace)

@@ -10,6 +10,7 @@ import hashlib
 import io
 import json
 import marshal
+import re
 from collections.abc import Iterator
 from typing import IO, Any, Final
 
@@ -21,6 +22,7 @@ from quorate.ops.transfer.marks import Mark, parse_mark
 from quorate.primitives.errors import TooLarge
 from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments
 from quorate.primitives.host.requests import command
+from quorate.primitives.wire.limits import VALUE_BYTES_MAX
 from quorate.primitives.wire.operations import Refused
 from quorate.primitives.wire.records import U32, Type
 from quorate.primitives.wire.together import format_name
@@ -28,6 +30,12 @@ from quorate.primitives.wire.together import format_name
 BATCH_ENTRIES: Final = 2000
 _BATCH_BYTES: Final = 4 << 20
 _LINE_MAX: Final = 64 << 20
+_SEPARATORS_MAX: Final = 3 * VALUE_BYTES_MAX
+"""The most commas and opening brackets in a line. Each stored byte of a value makes at most two of them."""
+_MEMBERS: Final = re.compile(
+    r""""members"\s*+:\s*+\[(?:\s*+\{\s*+"key\w*+"\s*+:\s*+(?:"(?:[^"\\]++|\\.)*+"|-?\d++)\s*+\}\s*+,?)*+\]"""
+)
+"""Matches the list of a map entry's members, which may be larger than any value."""
 _NOT_AN_EXPORT_ERROR: Final = (
     f'not an export: expected {{"format": "{FORMAT}", ...}}, as `quorate export` writes it'
 )
@@ -48,6 +56,18 @@ def _dict_without_duplicates(pairs: list[tuple[str, Any]]) -> Line:
 
 
 _decode: Final = json.JSONDecoder(object_pairs_hook=_dict_without_duplicates).decode
+
+
+def _check_item_count(text: str) -> None:
+    """Raises TooLarge if a line has more items than any value. Parsing such a line could take gigabytes."""
+    if (
+        len(text) > _SEPARATORS_MAX
+        and sum(map(_MEMBERS.sub("", text, count=1).count, ",[{")) > _SEPARATORS_MAX
+    ):
+        raise TooLarge(
+            f"a value in a line of {len(text)} characters is too large; at most {VALUE_BYTES_MAX} bytes are "
+            "stored, so split it into several entries"
+        )
 
 
 class CheckedFile:
@@ -109,6 +129,7 @@ class CheckedFile:
             if text := line.strip():
                 if not self.plans and not text.startswith("{"):
                     raise ValueError(_JSON_ARRAY_ERROR if text.startswith("[") else _NOT_AN_EXPORT_ERROR)
+                _check_item_count(text)
                 self.digest.update(text.encode())
                 try:
                     decoded = _decode(text)

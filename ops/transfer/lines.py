@@ -12,8 +12,8 @@ from contextlib import suppress
 from typing import Any, Final
 
 from quorate.primitives.errors import TooLarge
-from quorate.primitives.wire.codec import decode_key, decode_value, encode_key, encode_value
-from quorate.primitives.wire.limits import TTL_MS_MAX
+from quorate.primitives.wire.codec import decode_foreign, decode_key, decode_value, encode_key, encode_value
+from quorate.primitives.wire.limits import TTL_MS_MAX, VALUE_BYTES_MAX
 
 FORMAT: Final = "quorate-export"
 VERSION: Final = 1
@@ -89,9 +89,20 @@ def value_field(encoded: bytes) -> Line:
         value, is_exact = None, False
     if is_exact and isinstance(value, bytes):
         return {"value_base64": b64encode(value).decode()}
+    if not is_exact and _find_cbor_error(encoded):
+        return {"value_unreadable": b64encode(encoded).decode()}
     if not is_exact or not _is_portable_json(value):
         return {"value_cbor": b64encode(encoded).decode()}
     return {"value": value} if _keeps_form(value) else {"value": value, "exact": b64encode(encoded).decode()}
+
+
+def _find_cbor_error(encoded: bytes) -> str:
+    """Returns why the bytes are not one CBOR value within the limit of depth, or an empty string."""
+    try:
+        decode_foreign(encoded)
+    except ValueError as error:
+        return str(error)
+    return ""
 
 
 def count_field(encoded: bytes) -> Line:
@@ -160,13 +171,21 @@ class Fields:
     def value(self) -> bytes:
         """Takes the value and returns it encoded: the inverse of :func:`value_field`."""
         if "value_cbor" in self._remaining:
-            return self._take_base64("value_cbor")
+            encoded = self._take_encoded("value_cbor")
+            if error := _find_cbor_error(encoded):
+                raise ValueError(
+                    f'"value_cbor" is not a valid value ({error}); to store these bytes anyway, rename the '
+                    'field to "value_unreadable"'
+                )
+            return encoded
+        if "value_unreadable" in self._remaining:
+            return self._take_encoded("value_unreadable")
         if "value_base64" in self._remaining:
             return encode_value(self._take_base64("value_base64"))
         value = self.take("value")
         if not _is_json(value):
             raise ValueError('"value" has a number that is not finite; use "value_cbor" for it')
-        if "exact" in self._remaining and decode_value(exact := self._take_base64("exact")) == value:
+        if "exact" in self._remaining and decode_value(exact := self._take_encoded("exact")) == value:
             # If ``exact`` does not match ``value``, a user has edited the value, and the edit wins.
             return exact
         return encode_value(value)
@@ -182,6 +201,14 @@ class Fields:
         data."""
         if self._remaining:
             raise ValueError(f"the field {json.dumps(next(iter(self._remaining))):.60} does not belong here")
+
+    def _take_encoded(self, name: str) -> bytes:
+        """Takes an encoded value. Its size is checked first, since decoding can take 60 times as much
+        memory."""
+        encoded = self._take_base64(name)
+        if len(encoded) > VALUE_BYTES_MAX:
+            raise TooLarge(f'"{name}" has {len(encoded)} bytes; at most {VALUE_BYTES_MAX} are stored')
+        return encoded
 
     def _take_base64(self, name: str) -> bytes:
         text = self.take(name, str)

@@ -42,7 +42,8 @@ VALUES = [
     *({"value_cbor": b64encode(encode_value(value)).decode()} for value in FRAGILE),
     {"value_base64": "/wA="},
     # NaN, a 1 that is not in its shortest form, a list of indefinite length, and no CBOR at all.
-    *({"value_cbor": data} for data in ("+X4A", "GAE=", "nwH/", "/w==")),
+    *({"value_cbor": data} for data in ("+X4A", "GAE=", "nwH/")),
+    {"value_unreadable": "/w=="},
 ]
 KEYS = [{"key": 1}, {"key_base64": "AP8="}, {"key": "1", "ttl_ms": HOUR}]
 PAIRS = [{"key": at, **value} for at, value in enumerate(VALUES)]
@@ -227,7 +228,6 @@ def test_programs_go_on_with_what_came_through_a_pipe(run, url) -> None:
         old.work_queue("w").take()
         _, text, err = run("export")
     assert "end with a session: 1" in err
-    assert "not one moment" in err
     done = devprocess.quorate("import", "-", url=f"{url}copy", stdin=text)
     assert done.returncode == 0, done.stderr
     with quorate.blocking.connect(f"{url}copy") as new:
@@ -297,8 +297,10 @@ def test_a_failed_export_cannot_be_imported(run, url, tmp_path, monkeypatch) -> 
         raise OutcomeUnknown("interrupted")
 
     output(run, "import", saved(tmp_path, sample("list")))
-    monkeypatch.setattr("quorate.ops.transfer.sources.LiveSource.ask", fail)
-    code, text, _ = run("export")
+    output(run, "snapshot", "save", str(tmp_path / "backup"))
+    monkeypatch.setattr(Partition, "ask", fail)
+    assert run("export")[:2] == (6, "")
+    code, text, _ = run("export", "--snapshot", str(tmp_path / "backup"))
     assert code != 0
     assert "its export failed" in run("import", saved(tmp_path, text), "--replace")[2]
 
@@ -370,10 +372,15 @@ def test_leases_with_large_ids_stay_apart(run, url, tmp_path) -> None:
 
 
 @pytest.mark.parametrize("fixture", ["export_16af584d.jsonl", "export_quoted_integers.jsonl"])
-def test_earlier_exports_import_exactly(run, url, fixture) -> None:
+def test_earlier_exports_import_exactly(run, url, tmp_path, fixture) -> None:
     """Both files are exports of ``LARGE``. Release 1.0 wrote the first, with all numbers as plain JSON."""
-    output(run, "import", str(FIXTURES / fixture))
-    assert by_type(output(run, "export")) == by_type((FIXTURES / "export_quoted_integers.jsonl").read_text())
+
+    def read(name: str) -> str:
+        return (FIXTURES / name).read_text().replace('"value_cbor": "/w=="', '"value_unreadable": "/w=="')
+
+    assert 'rename the field to "value_unreadable"' in run("import", str(FIXTURES / fixture))[2]
+    output(run, "import", saved(tmp_path, read(fixture)))
+    assert by_type(output(run, "export")) == by_type(read("export_quoted_integers.jsonl"))
 
 
 def test_deleted_names_are_selected_like_primitives_and_return_from_a_backup(run, url, tmp_path) -> None:
@@ -415,7 +422,8 @@ def test_an_invalid_mark_is_refused(run, url, tmp_path, line, message) -> None:
 @pytest.mark.long("releases")
 def test_the_last_release_imports_an_export_exactly(run, url, tmp_path) -> None:
     code, text = take_former_release(tmp_path / "release", RELEASES[-1]), sample(*SAMPLES)
-    assert devprocess.quorate("import", "-", url=url, stdin=text, code=code).returncode == 0
+    readable = text.replace("value_unreadable", "value_cbor")  # That release has no such field.
+    assert devprocess.quorate("import", "-", url=url, stdin=readable, code=code).returncode == 0
     assert by_type(output(run, "export")) == by_type(text)
 
 

@@ -168,7 +168,7 @@ def test_a_node_of_level_13_keeps_its_settings_imports_lifetimes_and_stopped_mac
 def test_a_store_of_level_14_opens_and_its_export_names_the_damaged_tables(tmp_path: Path) -> None:
     unpack(FIXTURES / "store_level_14.tar.xz", tmp_path)
     with serving(tmp_path / "data", module=state_of_level_14.MODULE) as url:
-        exported = devprocess.quorate("export", url=url)
+        exported = devprocess.quorate("export", "--without-timers", url=url)
         state_of_level_14.check(url)
     assert exported.returncode == 0
     (warning,) = [line for line in exported.stderr.splitlines() if "warning" in line]

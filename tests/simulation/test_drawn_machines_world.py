@@ -13,7 +13,7 @@ import pytest
 import trio
 
 from quorate.ops.transfer.checking import CheckedFile
-from quorate.ops.transfer.exporting import write_export
+from quorate.ops.transfer.exporting import Selection, write_export
 from quorate.ops.transfer.importing import Import
 from quorate.ops.transfer.sources import LiveSource
 from quorate.router.slots import slot_of_name
@@ -75,7 +75,7 @@ class Simulated:
     async def copy(self, name, new_name):
         source, file = LiveSource(self.observer, "", TIMEOUT_S), CheckedFile(BytesIO())
         with redirect_stdout(StringIO()) as export:
-            await write_export(source, "", [name], "")
+            await write_export(source, Selection("", [name], without_timers=True))
         file.read(BytesIO(export.getvalue().replace(f'"{name}"', f'"{new_name}"').encode()), "the export")
         await Import(source, file, [file.plans[new_name]], replace=False).run()
 
