@@ -1,4 +1,4 @@
-"""Planted bugs in the backups of clusters that run transactions across groups."""
+"""Planted bugs in backups."""
 
 from __future__ import annotations
 
@@ -6,14 +6,16 @@ from quorate.primitives.host.two_phase.participant import Participant
 from quorate.primitives.host.two_phase.pauses import CommitPauses
 from quorate.primitives.replicated.machine import OK, Result
 from quorate.shards.engine.snapshots import backups
+from quorate.shards.engine.snapshots.backups import Backups
 from quorate.shards.node.offline import reservations
+from quorate.shards.replica.group.group_driver import GroupDriver
 from tests.mutations.registry import Patch, mutation, swap
 
 RULE = "a backup has all of a transaction or none"
 SUITES = ("backups-unit",)
 
 
-@mutation("backup-without-a-cut", "A backup reads one group after another.", rule=RULE, suites=SUITES)
+@mutation("backup-without-a-cut", "An older command reads group by group.", rule=RULE, suites=SUITES)
 def _backup_without_a_cut(patch: Patch) -> None:
     swap(patch, backups, "needs_cut", lambda driver: False)
 
@@ -32,6 +34,17 @@ def _expired_pause_confirmed(patch: Patch) -> None:
         return OK
 
     patch.setattr(CommitPauses, "resume", confirming)
+
+
+@mutation(
+    "backup-of-several-moments",
+    "Writes go on while cursors open, and no leader notices.",
+    rule="a backup is one moment",
+    suites=("bank",),
+)
+def _backup_of_several_moments(patch: Patch) -> None:
+    patch.setattr(GroupDriver, "freeze_log", lambda self, backup: None)
+    patch.setattr(Backups, "thaw", lambda self, driver, cut: True)
 
 
 @mutation("restore-ignores-decisions", "A restore drops every reservation.", rule=RULE, suites=SUITES)

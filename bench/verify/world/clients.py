@@ -15,11 +15,12 @@ from quorate.bench.verify.workloads.recording import RecordingClient
 from quorate.bench.verify.world.clock import PPM, Clock, Heap, Seed, Trace
 from quorate.bench.verify.world.port import SimPort
 from quorate.bench.verify.world.target import CLOCK_DRIFT_PPM_MAX
-from quorate.bench.verify.world.tasks import Future, Task
+from quorate.bench.verify.world.tasks import Cancelled, Future, Task
 from quorate.bench.verify.world.wires import REFUSAL_MS, TIMEOUT_MS, Listener, Wire
 from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.handles.handle import LeaseState
 from quorate.primitives.handles.holding import RELEASED, Held
+from quorate.primitives.wire.codec import decode_value
 from quorate.primitives.wire.ids import NodeId
 from quorate.router.client.openers import Openers
 from quorate.router.session.core import Output, SessionCore
@@ -135,6 +136,26 @@ class SimClient(Openers):
     def _record_losses(self) -> None:
         for grant in [grant for grant in self._grants if grant.state == LeaseState.LOST]:
             self._grants.pop(grant)()
+
+    @property
+    def salt(self) -> bytes:
+        """The salt of the shard map, which the client must have received."""
+        assert self.core.shard_map is not None
+        return self.core.shard_map.salt
+
+    async def admin(self, operation: str, *arguments: Any) -> Any:
+        """Runs an admin operation, as ``Client.admin`` does."""
+        done = Future()
+        call = self.core.node_requests.admin(operation, list(arguments), token=done)
+        self.touch()
+        try:
+            await done
+        except Cancelled:
+            self.core.cancel(self.now_ms(), call)
+            raise
+        if call.error is not None:
+            raise call.error
+        return None if call.answer is None else decode_value(call.answer.result)
 
     def now_ms(self) -> int:
         """The time of this client's clock."""
