@@ -33,9 +33,10 @@ def test_the_bank_is_strictly_serializable_under_faults(name):
     assert counts["atomic transfer"] and any(what.startswith("claim") for what in counts)
 
 
-def test_the_bank_audits_backups():
+@pytest.mark.parametrize("audit", ["backup", "get_many"])
+def test_the_bank_audits_reads_of_one_moment(audit):
     setting = replace(BANK, faults=(), fault_ms=3000)
-    assert any(run_seed(seed, setting).workloads[0].counts["backup"] for seed in range(10))
+    assert any(run_seed(seed, setting).workloads[0].counts[audit] for seed in range(10))
 
 
 @pytest.mark.parametrize("session_ms", [1000, 10_000])
@@ -71,6 +72,7 @@ def test_a_lost_client_of_many_tasks_delays_other_calls_by_at_most_five_seconds(
         ("creation-passes-readers", "steps failed"),
         ("torn-view-returned", "no serial order"),
         ("backup-of-several-moments", "not one moment"),
+        ("pages-of-get-many-unchecked", "get_many"),
         ("no-floor", "bank: "),
         ("early-forget", "bank: "),
         ("read-ignores-reservation", "no serial order"),
