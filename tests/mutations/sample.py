@@ -10,11 +10,9 @@ from typing import Final
 SAMPLE: Final[dict[str, dict[str, str | int]]] = {
     "bare": {"one-host-applies-differently": 0},
     "backups-unit": {
-        "commit-during-a-pause": "test_no_transaction_commits_while_the_cursors_open",
-        "backup-without-a-cut": (
-            "test_a_backup_pauses_nothing_until_the_first_transaction_even_if_that_runs_meanwhile"
-        ),
-        "expired-pause-confirmed": "test_a_pause_that_expires_lets_transactions_go_on_and_voids_the_cut",
+        "commit-during-a-pause": "test_nothing_is_decided_or_forgotten_until_the_last_pause_ends",
+        "backup-without-a-cut": ("test_an_older_command_cannot_read_a_transactions_slot_wherever_it_moves"),
+        "expired-pause-confirmed": "test_nothing_is_decided_or_forgotten_until_the_last_pause_ends",
         "restore-ignores-decisions": "test_reservations_follow_their_decisions_and_no_pause_remains",
     },
     "batches-unit": {
