@@ -22,7 +22,7 @@ from quorate.primitives.types.group.handle import M, Member, Message, R, Reply
 from quorate.primitives.types.kv.handle import KvHistory
 from quorate.primitives.types.kv.handle_lease import LeaseInfo, LeaseLike
 from quorate.primitives.types.kv.handle_steps import AnyStep, Check, KvEntry, TransactionResult
-from quorate.primitives.types.log.handle import LogEntry, LogInfo
+from quorate.primitives.types.log.handle import KEEP, LogEntry, LogInfo
 from quorate.primitives.types.machine.handle import FailedCall
 from quorate.primitives.types.map.handle import _ANY_VALUE, Added, Entry
 from quorate.primitives.types.map.handle_cached import CachedMap
@@ -300,8 +300,8 @@ class Client(Openers, ClientBase):
 
     def every(self, name: str, period: Duration, *, timeout: Duration | None = None) -> Items[datetime]:
         """Runs a periodic job on one of several programs. Run this loop in every program. Each period is
-        given to at most one of the programs that use this ``name`` and ``period``. The loop yields the
-        start time, in UTC, of each period that this program gets.
+        given to at most one of the programs that use this ``name``. The loop yields the start time, in
+        UTC, of each period that this program gets. No start time comes twice, even if ``period`` changes.
 
         Periods are aligned to Unix time, by each host's own clock. A new loop can get the current period, if
         no program has claimed it yet. A period is skipped if no program asks for it, or if the cluster is
@@ -502,7 +502,8 @@ class Map(KeyedHandle[V], MapOf[V]):
 
     A map has 16 partitions by default. When the map is created, ``partitions`` can choose from 1 to 1,024,
     and ``pinned`` chooses a single partition. The hash of an entry's key selects its partition. Calls about
-    one entry are linearizable. A call about several entries is atomic within a partition at most.
+    one entry are linearizable, and so is :meth:`get_many`. Any other call about several entries is atomic
+    within a partition at most.
 
     ``ttl`` is a time to live in seconds, above 0. It is measured on the cluster's replicated clock. An entry
     never expires early, but may stay visible a little longer. That clock stands still while the cluster is
@@ -513,9 +514,14 @@ class Map(KeyedHandle[V], MapOf[V]):
     client keeps the lease alive until this handle removes the entry or puts it again. The put itself raises
     SessionLost if the lease is lost meanwhile.
 
-    A write without ``ttl`` or ``session`` makes the entry permanent, except :meth:`increment` and
-    :meth:`add_once`. With ``keep_lifetime``, an entry that exists keeps its expiry or session, so ``ttl`` and
-    ``session`` apply only to a new entry.
+    Without ``ttl`` or ``session``, :meth:`put`, :meth:`put_many` and :meth:`get_and_put` make the entry
+    permanent. The calls that update an entry keep its expiry or session: :meth:`replace`,
+    :meth:`compare_and_set`, :meth:`compute`, :meth:`increment` and :meth:`add_once`. With ``keep_lifetime``,
+    an entry that exists always keeps them, so ``ttl`` and ``session`` apply only to a new entry.
+
+    :meth:`replace`, :meth:`compare_and_set` and :meth:`compute` make the entry permanent if ``keep_lifetime``
+    is given as false. In Python, with ``type=``, they keep the stored fields that your class does not
+    declare.
 
     Each key has a lock, whether or not it has an entry: ``with m.lock(key) as grant:``, see
     :class:`KeyLock`. The lock is advisory: clients that do not ask for it can still change the entry.
@@ -602,9 +608,11 @@ class Map(KeyedHandle[V], MapOf[V]):
 
     def replace(
         self, key: Key, value: V, *, revision: int, ttl: Duration | None = None, session: bool = False,
-        keep_lifetime: bool = False, timeout: Duration | None = None
+        keep_lifetime: bool | None = None, timeout: Duration | None = None
     ) -> bool:
-        """Sets the entry if its value still has ``revision``. Returns whether it did."""
+        """Sets the entry if its value still has ``revision``. Returns whether it did. The entry keeps its
+        lifetime, unless the call names another.
+        """
         return self._call(
             timeout, "replace", key, value, revision=revision, ttl=ttl, session=session,
             keep_lifetime=keep_lifetime
@@ -612,10 +620,11 @@ class Map(KeyedHandle[V], MapOf[V]):
 
     def compare_and_set(
         self, key: Key, old: V, new: V, *, ttl: Duration | None = None, session: bool = False,
-        keep_lifetime: bool = False, timeout: Duration | None = None
+        keep_lifetime: bool | None = None, timeout: Duration | None = None
     ) -> bool:
-        """Sets the entry to ``new`` if it exists and its value is ``old``. Returns whether it did. The two
-        encoded values together may have at most 1 MiB.
+        """Sets the entry to ``new`` if it exists and its value is ``old``. Returns whether it did. The entry
+        keeps its lifetime, unless the call names another. The two encoded values together may have at most
+        1 MiB.
 
         An equal value matches even if it is stored in another form, such as a dict with its keys in another
         order. If the stored bytes differ from the encoding of ``old``, the call can take two more round
@@ -676,10 +685,6 @@ class Map(KeyedHandle[V], MapOf[V]):
         Without ``ttl`` or ``session``, the entry keeps its expiry or session. Each call with ``ttl`` restarts
         the time to live. For a rate limit, add ``keep_lifetime``: then the time to live is set only by the
         call that creates the entry.
-
-        With ``session=True``, this call or :meth:`add_once` can be refused although it has counted: if the
-        client resends it after a failover, and a quota or a right changes meanwhile. So read the entry
-        before you retry.
         """
         return self._call(
             timeout, "increment", key, n, create=create, ttl=ttl, session=session,
@@ -706,7 +711,7 @@ class Map(KeyedHandle[V], MapOf[V]):
         """Waits until each of these keys has had an entry, and returns the values that it found.
 
         It watches only these keys, and does not poll. For more than 256 keys it watches every key that shares
-        their common prefix. It may miss an entry that is removed again at once.
+        their common prefix. It also finds an entry that is removed again at once.
         """
         return self._call(timeout, "wait_for", keys)
 
@@ -725,28 +730,29 @@ class Map(KeyedHandle[V], MapOf[V]):
     @overload
     def compute(
         self: Map[Never], key: Key, function: Callable[[Any], Any], default: Any = None, *,
-        ttl: Duration | None = None, session: bool = False, keep_lifetime: bool = False,
+        ttl: Duration | None = None, session: bool = False, keep_lifetime: bool | None = None,
         timeout: Duration | None = None
     ) -> Any: ...
     @overload
     def compute(
         self, key: Key, function: Callable[[V | None], V], default: None = None, *,
-        ttl: Duration | None = None, session: bool = False, keep_lifetime: bool = False,
+        ttl: Duration | None = None, session: bool = False, keep_lifetime: bool | None = None,
         timeout: Duration | None = None
     ) -> V: ...
     @overload
     def compute(
         self, key: Key, function: Callable[[V | D], V], default: D, *, ttl: Duration | None = None,
-        session: bool = False, keep_lifetime: bool = False, timeout: Duration | None = None
+        session: bool = False, keep_lifetime: bool | None = None, timeout: Duration | None = None
     ) -> V: ...
     def compute(
         self, key: Key, function: Callable[[Any], V], default: Any = None, *, ttl: Duration | None = None,
-        session: bool = False, keep_lifetime: bool = False, timeout: Duration | None = None
+        session: bool = False, keep_lifetime: bool | None = None, timeout: Duration | None = None
     ) -> Any:
-        """Calls ``function`` with the entry's value, stores the result in the entry, and returns it. If there
-        is no entry, ``function`` gets ``default``. If another client changes the entry meanwhile,
-        ``function`` is called again, but the entry is set only once. If ``function`` raises an error, this
-        call raises it too, and nothing changes. Raises Unreadable as :meth:`get` does.
+        """Calls ``function`` with the entry's value, stores the result in the entry, and returns it. If
+        there is no entry, ``function`` gets ``default``. If another client changes the entry meanwhile,
+        ``function`` is called again, but the entry is set only once. If ``function`` raises an error,
+        this call raises it too, and nothing changes. The entry keeps its lifetime, unless the call names
+        another. Raises Unreadable as :meth:`get` does.
         """
         return self._call_here(
             timeout, "compute", key, function, default, ttl=ttl, session=session, keep_lifetime=keep_lifetime
@@ -763,9 +769,14 @@ class Map(KeyedHandle[V], MapOf[V]):
     def get_many(
         self, keys: Iterable[Key], *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> dict[Key, V]:
-        """Returns the values of the ``keys`` that have entries. The keys are read in pages, and each page is
-        read atomically. A page holds up to 1,000 keys and 256 KiB from one partition. In Python, a single
-        ``str`` is iterated by character; pass ``[key]``.
+        """Returns the values of the ``keys`` that have entries.
+
+        A linearizable read shows all keys at one moment. Keys in several partitions take a second round trip,
+        to check that none has changed. If they keep changing, the call reads them in a transaction, for which
+        their writers wait. It raises TooLarge if they fit no transaction, as in over 256 partitions.
+
+        At a weaker consistency level, only each page is atomic. A page holds up to 1,000 keys and 256 KiB
+        from one partition.
         """
         return self._call(timeout, "get_many", self._copy_iterable(keys), read=read)
 
@@ -977,7 +988,9 @@ class Value(Handle, Generic[V], ValueOf[V]):
 
     ``ttl`` is a time to live in seconds, above 0. It is measured on the cluster's replicated clock. A value
     never expires early, but may stay visible a little longer. That clock stands still while the cluster is
-    down. Setting the value again without ``ttl`` makes it permanent.
+    down. Without ``ttl``, :meth:`set` and :meth:`get_and_set` make the value permanent, while
+    :meth:`replace`, :meth:`compare_and_set` and :meth:`compute` keep its expiry. In Python, with ``type=``,
+    these three also keep the stored fields that your class does not declare.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
     write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
@@ -1190,8 +1203,7 @@ class Set(KeyedHandle):
     ) -> int:
         """Adds all elements, like :meth:`add`, and returns how many were new. The elements are sent in atomic
         batches, each with up to 200 elements for one partition. If the call fails, some elements may have
-        been added. In Python, a single ``str`` is iterated by character, here and in the other calls on
-        several elements.
+        been added.
         """
         return self._call(timeout, "add_all", self._copy_iterable(elements), ttl=ttl)
 
@@ -1204,8 +1216,7 @@ class Set(KeyedHandle):
     def retain_all(self, elements: Iterable[Key], *, timeout: Duration | None = None) -> int:
         """Removes every element that is not in ``elements``, and returns how many it removed. The work is
         done in atomic batches, each of which checks up to 200 elements of one partition. An element that
-        is added meanwhile may stay. If the call fails, some elements may have been removed. In Python, a
-        single ``str`` is iterated by character; pass ``[element]`` to keep one string.
+        is added meanwhile may stay. If the call fails, some elements may have been removed.
         """
         return self._call(timeout, "retain_all", self._copy_iterable(elements))
 
@@ -1240,9 +1251,9 @@ class Queue(Handle, Generic[V]):
     capacity.
 
     :meth:`poll` and :meth:`take` remove an element and deliver it to this caller only. If the call is
-    cancelled, the element returns to its place. **An element is lost** if the client dies, or loses its
-    lease, after the queue has delivered the element. There is no acknowledgement, and each element is
-    delivered at most once.
+    cancelled, the element returns to its place. Each element is delivered at most once, so **an element is
+    lost** if its receiver dies before it has processed it. That includes the one round trip in which the
+    client fetches the element. A ``take`` that only waits can lose nothing.
 
     Other clients may offer bytes that are not a valid value. :meth:`poll` and :meth:`take` remove such an
     element and raise ``quorate.Unreadable``, whose ``data`` has the bytes. :meth:`peek` raises it, too.
@@ -1288,7 +1299,7 @@ class Queue(Handle, Generic[V]):
         """Appends the elements in order. They are sent in commands of up to 200 elements and 1 MiB. Each
         command is atomic, and its elements are consecutive in the queue. Raises :class:`QueueFull` if a
         command's elements do not fit. The error's ``offered`` is the number of elements that earlier
-        commands appended. In Python, a single ``str`` is iterated by character, and a dict by key.
+        commands appended.
         """
         return self._call(timeout, "offer_many", self._copy_iterable(values))
 
@@ -1306,9 +1317,12 @@ class Queue(Handle, Generic[V]):
         """Removes the first element and returns it; waits for one if the queue is empty. Waiting callers are
         served in the order of their calls.
 
+        The queue sets an element aside for a waiting call, and the client then fetches it. If the client is
+        dead or cut off, the element returns to its place when the session ends.
+
         Raises SessionLost if the lease is lost while waiting, and Overloaded if too many callers wait. A
-        cancelled call leaves the queue as it was, unless the session ends first. Cancelling may take up to a
-        second.
+        cancelled call puts back an element that was on its way. In an outage, cancelling may take two
+        seconds.
         """
         return self._call(timeout, "take")
 
@@ -1525,9 +1539,8 @@ class List(Handle, Generic[V]):
         return self._call(timeout, "insert", index, value)
 
     def extend(self, values: Iterable[V], *, timeout: Duration | None = None) -> None:
-        """Appends the values in their order. The call is split into commands. Each command atomically
-        appends up to 200 values and 1 MiB. If the call fails, the first commands may have taken effect.
-        In Python, a single ``str`` is iterated by character; pass ``[value]``.
+        """Appends the values in their order. The call is split into commands. Each command atomically appends
+        up to 200 values and 1 MiB. If the call fails, the first commands may have taken effect.
         """
         return self._call(timeout, "extend", self._copy_iterable(values))
 
@@ -1559,12 +1572,9 @@ class List(Handle, Generic[V]):
         """Returns the index of the first element from ``start`` on that equals ``value``, or None. The values
         1, 1.0 and True count as different; the order of dicts' keys does not matter.
 
-        Each query searches 2,000 elements atomically, so an element that moves meanwhile may be missed.
-        For a value that contains a dict with several keys, the client reads the elements itself, like
-        :meth:`slice`.
-
-        In a long list, this call and :meth:`remove` can miss an element while other clients remove
-        earlier ones. Hold a lock around changes, or use a sorted map.
+        Each query searches 2,000 elements. The search misses no element that exists throughout, even if its
+        index changes. For a value that contains a dict with several keys, the client reads the elements
+        itself, like :meth:`slice`.
         """
         return self._call(timeout, "index", value, start, read=read)
 
@@ -1580,10 +1590,13 @@ class List(Handle, Generic[V]):
         self, start: int = 0, stop: int | None = None, *, read: ReadLevel | None = None,
         timeout: Duration | None = None
     ) -> Items[V]:
-        """Iterates with ``for`` over the elements from ``start`` up to but not including ``stop`` (None: to
-        the end). Neither index may be negative. Each page of up to 1,000 elements and 256 KiB is read
-        atomically. If other clients insert or remove elements meanwhile, some elements may come twice or
-        not at all.
+        """Iterates with ``for`` over the elements from ``start`` up to but not including ``stop``
+        (None: to the end). Neither index may be negative. Each page of up to 1,000 elements and 256 KiB is
+        read atomically.
+
+        If clients insert or remove elements meanwhile, the loop goes on after the last element that it has
+        read, so no element comes twice or is skipped. It ends after ``stop - start`` elements. Raises
+        Compacted if the loop is so slow that these changes leave the history between two pages.
         """
         return self._iterate(timeout, "slice", start, stop, read=read)
 
@@ -2041,8 +2054,8 @@ class CounterMap(KeyedHandle):
     def get_many(
         self, keys: Iterable[Key], *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> dict[Key, int]:
-        """Returns the numbers of those ``keys`` that have entries. Each page of up to 1,000 keys of one
-        partition is read atomically.
+        """Returns the numbers of those ``keys`` that have entries. A linearizable read shows all keys at one
+        moment, as :meth:`Map.get_many` does.
         """
         return self._call(timeout, "get_many", self._copy_iterable(keys), read=read)
 
@@ -2130,8 +2143,8 @@ class CounterMap(KeyedHandle):
         ``limit`` entries (None: all). It reads only the entries that it returns, plus one page of each
         partition.
 
-        Each page is read atomically. An entry whose number changes meanwhile may come twice or not at
-        all.
+        An entry that exists throughout comes exactly once, with the number that it had when the iteration
+        began. Raises Compacted if the loop is so slow that changes leave the history between two pages.
         """
         return self._iterate(timeout, "most_common", limit, read=read)
 
@@ -2161,15 +2174,15 @@ class Multimap(Handle, Generic[V]):
     In Python, a multimap with ``type=`` normalizes equal values to one form: for example, ``Decimal("1.5")``
     for ``Decimal("1.50")``, 0.0 for -0.0, and UTC for other time zones. An older class or another language
     may have stored another form. So if ``contains`` or ``remove`` does not find the normalized form, it reads
-    all values of the key. For the same reason, ``put`` first reads the key's oldest 100 values.
+    all values of the key. As a step of a transaction, ``contains`` always does. For the same reason, ``put``
+    first reads the key's oldest 100 values.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
     write takes effect exactly once, however often the client has to send it. ``read`` sets the consistency
     level of a read; the default is the handle's.
 
     A key can still get two equal values: if the one in another form is not among its oldest 100, or if
-    both are put at once. Rewrite such a key with :meth:`replace_values`. As a step of a transaction across
-    groups, ``contains`` can miss a value that has just been put in another form, so use ``get`` there.
+    both are put at once. Rewrite such a key with :meth:`replace_values`.
 
     <!-- runnable -->
     ```python
@@ -2246,8 +2259,7 @@ class Multimap(Handle, Generic[V]):
         """Replaces all values of ``key`` with ``values``. Returns the number of values that the key had
         before.
 
-        The replacement is atomic for up to 160 values and 1 MiB. Further values are added in batches, as by
-        :meth:`put_many`. If the call fails, some of those values may be missing.
+        The replacement is atomic. Raises TooLarge for over 160 values or 1 MiB, and then changes nothing.
         """
         return self._call(timeout, "replace_values", key, self._copy_iterable(values))
 
@@ -2997,9 +3009,8 @@ class Log(Handle, Generic[V]):
         restored from a backup. Raises Deleted if the log is deleted; that error may come only when the
         log is written again. In Python, iterating after Deleted reads the new log from its start.
 
-        If ``from_`` is None, it yields only entries that are appended after the loop has begun, which may be
-        later than this call. To get every entry from a certain moment on, read ``(log.info()).next`` at
-        that moment, and pass it as ``from_``.
+        If ``from_`` is None, it yields the entries from this call on. In Python, that holds however late the
+        loop begins. It may also yield an entry that another client appended shortly before the call.
         """
         return self._iterate(timeout, "tail", from_)
 
@@ -3054,13 +3065,13 @@ class Log(Handle, Generic[V]):
         return self._call(timeout, "clear")
 
     def retain(
-        self, *, entries: int | None = None, size: int | None = None, age: Duration | None = None,
+        self, *, entries: int | None = KEEP, size: int | None = KEEP, age: Duration | None = KEEP,
         timeout: Duration | None = None
     ) -> None:
-        """Sets the log's retention limits: the number of entries, the total size of their values in bytes,
-        and their age in seconds. None means no limit. The oldest entries are removed when any limit is
-        exceeded. Size and age may be exceeded by 3 % for a while, and the size limit never removes the
-        newest entry.
+        """Changes the log's retention limits: the number of entries, the total size of their values in
+        bytes, and their age in seconds. A limit that the call does not name stays as it is, and None
+        removes one. The oldest entries are removed when any limit is exceeded. Size and age may be
+        exceeded by 3 % for a while, and the size limit never removes the newest entry.
         """
         return self._call(timeout, "retain", entries=entries, size=size, age=age)
 
@@ -3268,7 +3279,8 @@ class Tree(Handle, Generic[V]):
     ) -> int | None:
         """Sets the value of an existing node and returns its new revision. If ``revision`` is given, the
         value is set only if it still has that revision. Returns None if nothing was changed. A node that
-        is bound to a session stays bound to it.
+        is bound to a session stays bound to it. In Python, with ``type=`` and ``revision``, the value
+        keeps the stored fields that your class does not declare.
         """
         return self._call(timeout, "set", path, value, revision=revision)
 
@@ -3427,7 +3439,12 @@ class Kv(Handle, Generic[V]):
         self, key: Key, value: V, *, revision: int, lease: LeaseLike | int | None = None,
         timeout: Duration | None = None
     ) -> bool:
-        """Sets the entry if it still has ``revision``. Returns whether it did."""
+        """Sets the entry if it still has ``revision``. Returns whether it did.
+
+        The entry keeps its lease, unless ``lease`` names another, or is 0 for none. In Python, with
+        ``type=``, it also keeps the stored fields that your class does not declare. To keep either, the call
+        first reads the entry.
+        """
         return self._call(timeout, "replace", key, value, revision=revision, lease=lease)
 
     def remove(self, key: Key, *, revision: int | None = None, timeout: Duration | None = None) -> bool:
@@ -3671,8 +3688,9 @@ class Etcd(Handle):
         self, key: str | bytes, value: str | bytes, *, revision: int, lease: int = 0,
         timeout: Duration | None = None
     ) -> bool:
-        """Sets the entry only if it was last changed at ``revision``. With ``revision=0``, sets it only if it
-        does not exist. Returns whether the entry was set.
+        """Sets the entry only if it was last changed at ``revision``. With ``revision=0``, sets it only if
+        it does not exist. Returns whether the entry was set. The entry keeps its lease, unless ``lease``
+        names another.
         """
         return self._call(timeout, "replace", key, value, revision=revision, lease=lease)
 
@@ -3734,9 +3752,14 @@ class Etcd(Handle):
         prefix: str | bytes | None = None, timeout: Duration | None = None
     ) -> int:
         """Removes the entries from ``start`` to before ``end``, or those with a prefix, atomically.
-        Returns how many there were. Without an argument it removes all entries.
+        Returns how many there were. Raises ValueError if the arguments are missing or empty; use
+        :meth:`clear` to remove everything.
         """
         return self._call(timeout, "remove_range", start, end, prefix=prefix)
+
+    def clear(self, *, timeout: Duration | None = None) -> None:
+        """Removes all entries atomically. Earlier revisions can still be read."""
+        return self._call(timeout, "clear")
 
     def grant(self, ttl: int, *, lease: int = 0, timeout: Duration | None = None) -> int:
         """Creates a lease and returns its id. The lease ends ``ttl`` seconds after the grant or the last

@@ -194,7 +194,8 @@ func (h *HeldLocks) ReleaseContext(ctx context.Context) (bool, error) {
 //
 // A map has 16 partitions by default. When the map is created, WithPartitions can choose from 1 to 1,024, and
 // WithPinned chooses a single partition. The hash of an entry's key selects its partition. Calls about one
-// entry are linearizable. A call about several entries is atomic within a partition at most.
+// entry are linearizable, and so is GetMany. Any other call about several entries is atomic within a
+// partition at most.
 //
 // TTL is a time to live, above 0. It is measured on the cluster's replicated clock. An entry never expires
 // early, but may stay visible a little longer. That clock stands still while the cluster is down.
@@ -204,9 +205,11 @@ func (h *HeldLocks) ReleaseContext(ctx context.Context) (bool, error) {
 // keeps the lease alive until this handle removes the entry or puts it again. The put itself fails with
 // [ErrSessionLost] if the lease is lost meanwhile.
 //
-// A write without TTL or WithSession makes the entry permanent, except Increment and AddOnce. With
-// WithKeepLifetime, an entry that exists keeps its expiry or session, so TTL and WithSession apply only to a
-// new entry.
+// Without TTL or WithSession, Put, PutMany and GetAndPut make the entry permanent. The calls that update an
+// entry keep its expiry or session: Replace, CompareAndSet, Compute, Increment and AddOnce. With
+// WithKeepLifetime, an entry that exists always keeps them, so TTL and WithSession apply only to a new entry.
+//
+// Replace, CompareAndSet and Compute make the entry permanent if WithKeepLifetime is given as false.
 //
 // Each key has a lock, whether or not it has an entry, see KeyLock. The lock is advisory: clients that do not
 // ask for it can still change the entry.
@@ -357,7 +360,7 @@ func (h Map[K, V]) PutIfAbsent(ctx context.Context, key K, value V, options ...O
 	return h.Step().PutIfAbsent(key, value, options...).run(ctx)
 }
 
-var methodMap_Replace = method{path: "/quorate.v1.MapService/Replace", options: []parameter{{"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}}
+var methodMap_Replace = method{path: "/quorate.v1.MapService/Replace", options: []parameter{{"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}, compares: &comparison{&methodMap_Entry, 0, 2, 3, 0, 4}}
 
 // Replace is [Map.Replace] as a step.
 func (h MapSteps[K, V]) Replace(key K, value V, revision int64, options ...Option) *Step[bool] {
@@ -368,14 +371,15 @@ func (h MapSteps[K, V]) Replace(key K, value V, revision int64, options ...Optio
 	return s
 }
 
-// Replace sets the entry if its value still has revision. Returns whether it did.
+// Replace sets the entry if its value still has revision. Returns whether it did. The entry keeps its
+// lifetime, unless the call names another.
 //
 // Options: [WithTTL] ([Forever]: never), [WithSession], [WithKeepLifetime].
 func (h Map[K, V]) Replace(ctx context.Context, key K, value V, revision int64, options ...Option) (bool, error) {
 	return h.Step().Replace(key, value, revision, options...).run(ctx)
 }
 
-var methodMap_CompareAndSet = method{path: "/quorate.v1.MapService/CompareAndSet", options: []parameter{{"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}, compares: &comparison{&methodMap_Get, 0, 2, 3}}
+var methodMap_CompareAndSet = method{path: "/quorate.v1.MapService/CompareAndSet", options: []parameter{{"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}, compares: &comparison{&methodMap_Get, 0, 2, 3, 4, 0}}
 
 // CompareAndSet is [Map.CompareAndSet] as a step.
 func (h MapSteps[K, V]) CompareAndSet(key K, old V, new V, options ...Option) *Step[bool] {
@@ -386,8 +390,8 @@ func (h MapSteps[K, V]) CompareAndSet(key K, old V, new V, options ...Option) *S
 	return s
 }
 
-// CompareAndSet sets the entry to new if it exists and its value is old. Returns whether it did. The two
-// encoded values together may have at most 1 MiB.
+// CompareAndSet sets the entry to new if it exists and its value is old. Returns whether it did. The entry
+// keeps its lifetime, unless the call names another. The two encoded values together may have at most 1 MiB.
 //
 // An equal value matches even if it is stored in another form, such as a dict with its keys in another order.
 // If the stored bytes differ from the encoding of old, the call can take two more round trips.
@@ -397,7 +401,7 @@ func (h Map[K, V]) CompareAndSet(ctx context.Context, key K, old V, new V, optio
 	return h.Step().CompareAndSet(key, old, new, options...).run(ctx)
 }
 
-var methodMap_Remove = method{path: "/quorate.v1.MapService/Remove", options: []parameter{{"WithRevision", 3, "int"}, {"WithValue", 4, "value"}}, compares: &comparison{&methodMap_Get, 0, 2, 4}}
+var methodMap_Remove = method{path: "/quorate.v1.MapService/Remove", options: []parameter{{"WithRevision", 3, "int"}, {"WithValue", 4, "value"}}, compares: &comparison{&methodMap_Get, 0, 2, 4, 0, 0}}
 
 // Remove is [Map.Remove] as a step.
 func (h MapSteps[K, V]) Remove(key K, options ...Option) *Step[bool] {
@@ -485,9 +489,6 @@ func (h MapSteps[K, V]) Increment(key K, options ...Option) *Step[int64] {
 // time to live. For a rate limit, add WithKeepLifetime: then the time to live is set only by the call that
 // creates the entry.
 //
-// With WithSession, this call or AddOnce can be refused although it has counted: if the client resends it
-// after a failover, and a quota or a right changes meanwhile. So read the entry before you retry.
-//
 // Options: [WithN] (Default: 1), [WithCreate] (Default: true), [WithTTL] ([Forever]: never), [WithSession],
 // [WithKeepLifetime].
 func (h Map[K, V]) Increment(ctx context.Context, key K, options ...Option) (int64, error) {
@@ -529,7 +530,7 @@ func (h MapSteps[K, V]) WaitFor(keys []K) *Step[map[K]V] {
 // WaitFor waits until each of these keys has had an entry, and returns the values that it found.
 //
 // It watches only these keys, and does not poll. For more than 256 keys it watches every key that shares
-// their common prefix. It may miss an entry that is removed again at once.
+// their common prefix. It also finds an entry that is removed again at once.
 func (h Map[K, V]) WaitFor(ctx context.Context, keys []K) (map[K]V, error) {
 	return h.Step().WaitFor(keys).run(ctx)
 }
@@ -581,7 +582,7 @@ func (h Map[K, V]) Clear(ctx context.Context) error {
 	return h.Step().Clear().do(ctx)
 }
 
-var methodMap_GetMany = method{path: "/quorate.v1.MapService/GetMany", reads: true, splits: 2, options: []parameter{{"WithRead", 3, "ReadLevel"}}}
+var methodMap_GetMany = method{path: "/quorate.v1.MapService/GetMany", reads: true, options: []parameter{{"WithRead", 3, "ReadLevel"}}}
 
 // GetMany is [Map.GetMany] as a step.
 func (h MapSteps[K, V]) GetMany(keys []K, options ...Option) *Step[map[K]V] {
@@ -590,8 +591,14 @@ func (h MapSteps[K, V]) GetMany(keys []K, options ...Option) *Step[map[K]V] {
 	return s
 }
 
-// GetMany returns the values of the keys that have entries. The keys are read in pages, and each page is read
-// atomically. A page holds up to 1,000 keys and 256 KiB from one partition.
+// GetMany returns the values of the keys that have entries.
+//
+// A linearizable read shows all keys at one moment. Keys in several partitions take a second round trip, to
+// check that none has changed. If they keep changing, the call reads them in a transaction, for which their
+// writers wait. It fails with [ErrTooLarge] if they fit no transaction, as in over 256 partitions.
+//
+// At a weaker consistency level, only each page is atomic. A page holds up to 1,000 keys and 256 KiB from one
+// partition.
 //
 // Options: [WithRead].
 func (h Map[K, V]) GetMany(ctx context.Context, keys []K, options ...Option) (map[K]V, error) {
@@ -1212,8 +1219,8 @@ func (h *Grant) ReleaseContext(ctx context.Context) (bool, error) {
 // unset like any other value.
 //
 // TTL is a time to live, above 0. It is measured on the cluster's replicated clock. A value never expires
-// early, but may stay visible a little longer. That clock stands still while the cluster is down. Setting the
-// value again without TTL makes it permanent.
+// early, but may stay visible a little longer. That clock stands still while the cluster is down. Without
+// TTL, Set and GetAndSet make the value permanent, while Replace, CompareAndSet and Compute keep its expiry.
 //
 // Every call waits for the cluster and fails with QuorateError if that fails. While the session lives, a
 // write takes effect exactly once, however often the client has to send it. Read sets the consistency level
@@ -1319,7 +1326,7 @@ func (h Value[V]) GetAndSet(ctx context.Context, value V, options ...Option) (V,
 	return h.Step().GetAndSet(value, options...).find(ctx)
 }
 
-var methodValue_Replace = method{path: "/quorate.v1.ValueService/Replace", options: []parameter{{"WithTTL", 4, "seconds"}}}
+var methodValue_Replace = method{path: "/quorate.v1.ValueService/Replace", options: []parameter{{"WithTTL", 4, "seconds"}}, compares: &comparison{&methodValue_Entry, 0, 0, 2, 0, 3}}
 
 // Replace is [Value.Replace] as a step.
 func (h ValueSteps[V]) Replace(value V, revision int64, options ...Option) *Step[bool] {
@@ -1336,7 +1343,7 @@ func (h Value[V]) Replace(ctx context.Context, value V, revision int64, options 
 	return h.Step().Replace(value, revision, options...).run(ctx)
 }
 
-var methodValue_CompareAndSet = method{path: "/quorate.v1.ValueService/CompareAndSet", options: []parameter{{"WithTTL", 4, "seconds"}}, compares: &comparison{&methodValue_Get, 0, 0, 2}}
+var methodValue_CompareAndSet = method{path: "/quorate.v1.ValueService/CompareAndSet", options: []parameter{{"WithTTL", 4, "seconds"}}, compares: &comparison{&methodValue_Get, 0, 0, 2, 3, 0}}
 
 // CompareAndSet is [Value.CompareAndSet] as a step.
 func (h ValueSteps[V]) CompareAndSet(old V, new V, options ...Option) *Step[bool] {
@@ -1686,8 +1693,9 @@ func (h Set[K]) Position(ctx context.Context) (Position, bool, error) {
 // write creates the queue, even if that write is a Take. Configure changes the capacity.
 //
 // Poll and Take remove an element and deliver it to this caller only. If the call is cancelled, the element
-// returns to its place. **An element is lost** if the client dies, or loses its lease, after the queue has
-// delivered the element. There is no acknowledgement, and each element is delivered at most once.
+// returns to its place. Each element is delivered at most once, so **an element is lost** if its receiver
+// dies before it has processed it. That includes the one round trip in which the client fetches the element.
+// A Take that only waits can lose nothing.
 //
 // Other clients may offer bytes that are not a valid value. Poll and Take remove such an element and raise
 // [ErrUnreadable], whose WithData has the bytes. Peek raises it, too. Listings and watches continue, and
@@ -1785,9 +1793,12 @@ func (h QueueSteps[V]) Take() *Step[V] {
 // Take removes the first element and returns it; waits for one if the queue is empty. Waiting callers are
 // served in the order of their calls.
 //
+// The queue sets an element aside for a waiting call, and the client then fetches it. If the client is dead
+// or cut off, the element returns to its place when the session ends.
+//
 // Fails with [ErrSessionLost] if the lease is lost while waiting, and [ErrOverloaded] if too many callers
-// wait. A cancelled call leaves the queue as it was, unless the session ends first. Cancelling may take up to
-// a second.
+// wait. A cancelled call puts back an element that was on its way. In an outage, cancelling may take two
+// seconds.
 func (h Queue[V]) Take(ctx context.Context) (V, error) {
 	return h.Step().Take().run(ctx)
 }
@@ -2292,7 +2303,7 @@ func (h List[V]) Pop(ctx context.Context, options ...Option) (V, error) {
 	return h.Step().Pop(options...).run(ctx)
 }
 
-var methodList_Remove = method{path: "/quorate.v1.ListService/Remove", compares: &comparison{&methodList_Slice, 0, 0, 2}}
+var methodList_Remove = method{path: "/quorate.v1.ListService/Remove", compares: &comparison{&methodList_Slice, 0, 0, 2, 0, 0}}
 
 // Remove is [List.Remove] as a step.
 func (h ListSteps[V]) Remove(value V) *Step[bool] {
@@ -2307,7 +2318,7 @@ func (h List[V]) Remove(ctx context.Context, value V) (bool, error) {
 	return h.Step().Remove(value).run(ctx)
 }
 
-var methodList_Index = method{path: "/quorate.v1.ListService/Index", reads: true, options: []parameter{{"WithStart", 3, "int"}, {"WithRead", 4, "ReadLevel"}}, compares: &comparison{&methodList_Slice, 0, 0, 2}}
+var methodList_Index = method{path: "/quorate.v1.ListService/Index", reads: true, options: []parameter{{"WithStart", 3, "int"}, {"WithRead", 4, "ReadLevel"}}, compares: &comparison{&methodList_Slice, 0, 0, 2, 0, 0}}
 
 // Index is [List.Index] as a step.
 func (h ListSteps[V]) Index(value V, options ...Option) OptionalStep[int64] {
@@ -2319,11 +2330,9 @@ func (h ListSteps[V]) Index(value V, options ...Option) OptionalStep[int64] {
 // Index returns the index of the first element from WithStart on that equals value, or nothing. The values 1,
 // 1.0 and true count as different; the order of dicts' keys does not matter.
 //
-// Each query searches 2,000 elements atomically, so an element that moves meanwhile may be missed. For a
-// value that contains a dict with several keys, the client reads the elements itself, like Slice.
-//
-// In a long list, this call and Remove can miss an element while other clients remove earlier ones. Hold a
-// lock around changes, or use a sorted map.
+// Each query searches 2,000 elements. The search misses no element that exists throughout, even if its index
+// changes. For a value that contains a dict with several keys, the client reads the elements itself, like
+// Slice.
 //
 // Options: [WithStart], [WithRead].
 func (h List[V]) Index(ctx context.Context, value V, options ...Option) (int64, bool, error) {
@@ -2361,8 +2370,11 @@ func (h List[V]) Clear(ctx context.Context) error {
 var methodList_Slice = method{path: "/quorate.v1.ListService/Slice", reads: true, lists: true, options: []parameter{{"WithStart", 2, "int"}, {"WithStop", 3, "int"}, {"WithRead", 4, "ReadLevel"}}}
 
 // Slice iterates over the elements from WithStart up to but not including WithStop (absent: to the end).
-// Neither index may be negative. Each page of up to 1,000 elements and 256 KiB is read atomically. If other
-// clients insert or remove elements meanwhile, some elements may come twice or not at all.
+// Neither index may be negative. Each page of up to 1,000 elements and 256 KiB is read atomically.
+//
+// If clients insert or remove elements meanwhile, the loop goes on after the last element that it has read,
+// so no element comes twice or is skipped. It ends after stop - start elements. Fails with [ErrCompacted] if
+// the loop is so slow that these changes leave the history between two pages.
 //
 // Options: [WithStart], [WithStop], [WithRead].
 func (h List[V]) Slice(ctx context.Context, options ...Option) iter.Seq2[V, error] {
@@ -3477,7 +3489,7 @@ func (h CounterMap[K]) Contains(ctx context.Context, key K, options ...Option) (
 	return h.Step().Contains(key, options...).run(ctx)
 }
 
-var methodCounterMap_GetMany = method{path: "/quorate.v1.CounterMapService/GetMany", reads: true, splits: 2, options: []parameter{{"WithRead", 3, "ReadLevel"}}}
+var methodCounterMap_GetMany = method{path: "/quorate.v1.CounterMapService/GetMany", reads: true, options: []parameter{{"WithRead", 3, "ReadLevel"}}}
 
 // GetMany is [CounterMap.GetMany] as a step.
 func (h CounterMapSteps[K]) GetMany(keys []K, options ...Option) *Step[map[K]int64] {
@@ -3486,8 +3498,8 @@ func (h CounterMapSteps[K]) GetMany(keys []K, options ...Option) *Step[map[K]int
 	return s
 }
 
-// GetMany returns the numbers of those keys that have entries. Each page of up to 1,000 keys of one partition
-// is read atomically.
+// GetMany returns the numbers of those keys that have entries. A linearizable read shows all keys at one
+// moment, as GetMany does.
 //
 // Options: [WithRead].
 func (h CounterMap[K]) GetMany(ctx context.Context, keys []K, options ...Option) (map[K]int64, error) {
@@ -3710,7 +3722,8 @@ var methodCounterMap_MostCommon = method{path: "/quorate.v1.CounterMapService/Mo
 // MostCommon iterates over keys and numbers, the highest number first, and ends after WithLimit entries
 // (absent: all). It reads only the entries that it returns, plus one page of each partition.
 //
-// Each page is read atomically. An entry whose number changes meanwhile may come twice or not at all.
+// An entry that exists throughout comes exactly once, with the number that it had when the iteration began.
+// Fails with [ErrCompacted] if the loop is so slow that changes leave the history between two pages.
 //
 // Options: [WithLimit], [WithRead].
 func (h CounterMap[K]) MostCommon(ctx context.Context, options ...Option) iter.Seq2[Pair[K, int64], error] {
@@ -3820,8 +3833,7 @@ func (h CounterMap[K]) Position(ctx context.Context) (Position, bool, error) {
 // of a read; the default is the handle's.
 //
 // A key can still get two equal values: if the one in another form is not among its oldest 100, or if both
-// are put at once. Rewrite such a key with ReplaceValues. As a step of a transaction across groups, Contains
-// can miss a value that has just been put in another form, so use Get there.
+// are put at once. Rewrite such a key with ReplaceValues.
 type Multimap[K comparable, V any] struct{ handle }
 
 // MultimapOf returns a [Multimap], without I/O.
@@ -3887,7 +3899,7 @@ func (h Multimap[K, V]) Count(ctx context.Context, key K, options ...Option) (in
 	return h.Step().Count(key, options...).run(ctx)
 }
 
-var methodMultimap_Contains = method{path: "/quorate.v1.MultimapService/Contains", reads: true, byBytes: true, options: []parameter{{"WithRead", 4, "ReadLevel"}}, compares: &comparison{&methodMultimap_Values, 0, 2, 3}}
+var methodMultimap_Contains = method{path: "/quorate.v1.MultimapService/Contains", reads: true, byBytes: true, options: []parameter{{"WithRead", 4, "ReadLevel"}}, compares: &comparison{&methodMultimap_Values, 0, 2, 3, 0, 0}}
 
 // Contains is [Multimap.Contains] as a step.
 func (h MultimapSteps[K, V]) Contains(key K, value V, options ...Option) *Step[bool] {
@@ -3952,7 +3964,7 @@ func (h Multimap[K, V]) PutMany(ctx context.Context, items []Pair[K, V]) (int64,
 	return h.Step().PutMany(items).run(ctx)
 }
 
-var methodMultimap_Remove = method{path: "/quorate.v1.MultimapService/Remove", byBytes: true, compares: &comparison{&methodMultimap_Values, 0, 2, 3}}
+var methodMultimap_Remove = method{path: "/quorate.v1.MultimapService/Remove", byBytes: true, compares: &comparison{&methodMultimap_Values, 0, 2, 3, 0, 0}}
 
 // Remove is [Multimap.Remove] as a step.
 func (h MultimapSteps[K, V]) Remove(key K, value V) *Step[bool] {
@@ -3993,8 +4005,7 @@ func (h MultimapSteps[K, V]) ReplaceValues(key K, values []V) *Step[int64] {
 
 // ReplaceValues replaces all values of key with values. Returns the number of values that the key had before.
 //
-// The replacement is atomic for up to 160 values and 1 MiB. Further values are added in batches, as by
-// PutMany. If the call fails, some of those values may be missing.
+// The replacement is atomic. Fails with [ErrTooLarge] for over 160 values or 1 MiB, and then changes nothing.
 func (h Multimap[K, V]) ReplaceValues(ctx context.Context, key K, values []V) (int64, error) {
 	return h.Step().ReplaceValues(key, values).run(ctx)
 }
@@ -4841,7 +4852,7 @@ func (h SortedMap[K, V]) PutIfAbsent(ctx context.Context, key K, value V, option
 	return h.Step().PutIfAbsent(key, value, options...).run(ctx)
 }
 
-var methodSortedMap_Replace = method{path: "/quorate.v1.SortedMapService/Replace", options: []parameter{{"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}}
+var methodSortedMap_Replace = method{path: "/quorate.v1.SortedMapService/Replace", options: []parameter{{"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}, compares: &comparison{&methodSortedMap_Entry, 0, 2, 3, 0, 4}}
 
 // Replace is [SortedMap.Replace] as a step.
 func (h SortedMapSteps[K, V]) Replace(key K, value V, revision int64, options ...Option) *Step[bool] {
@@ -4852,14 +4863,15 @@ func (h SortedMapSteps[K, V]) Replace(key K, value V, revision int64, options ..
 	return s
 }
 
-// Replace sets the entry if its value still has revision. Returns whether it did.
+// Replace sets the entry if its value still has revision. Returns whether it did. The entry keeps its
+// lifetime, unless the call names another.
 //
 // Options: [WithTTL] ([Forever]: never), [WithSession], [WithKeepLifetime].
 func (h SortedMap[K, V]) Replace(ctx context.Context, key K, value V, revision int64, options ...Option) (bool, error) {
 	return h.Step().Replace(key, value, revision, options...).run(ctx)
 }
 
-var methodSortedMap_CompareAndSet = method{path: "/quorate.v1.SortedMapService/CompareAndSet", options: []parameter{{"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}, compares: &comparison{&methodSortedMap_Get, 0, 2, 3}}
+var methodSortedMap_CompareAndSet = method{path: "/quorate.v1.SortedMapService/CompareAndSet", options: []parameter{{"WithTTL", 5, "seconds"}, {"WithSession", 6, "bool"}, {"WithKeepLifetime", 7, "bool"}}, compares: &comparison{&methodSortedMap_Get, 0, 2, 3, 4, 0}}
 
 // CompareAndSet is [SortedMap.CompareAndSet] as a step.
 func (h SortedMapSteps[K, V]) CompareAndSet(key K, old V, new V, options ...Option) *Step[bool] {
@@ -4870,8 +4882,8 @@ func (h SortedMapSteps[K, V]) CompareAndSet(key K, old V, new V, options ...Opti
 	return s
 }
 
-// CompareAndSet sets the entry to new if it exists and its value is old. Returns whether it did. The two
-// encoded values together may have at most 1 MiB.
+// CompareAndSet sets the entry to new if it exists and its value is old. Returns whether it did. The entry
+// keeps its lifetime, unless the call names another. The two encoded values together may have at most 1 MiB.
 //
 // An equal value matches even if it is stored in another form, such as a dict with its keys in another order.
 // If the stored bytes differ from the encoding of old, the call can take two more round trips.
@@ -4881,7 +4893,7 @@ func (h SortedMap[K, V]) CompareAndSet(ctx context.Context, key K, old V, new V,
 	return h.Step().CompareAndSet(key, old, new, options...).run(ctx)
 }
 
-var methodSortedMap_Remove = method{path: "/quorate.v1.SortedMapService/Remove", options: []parameter{{"WithRevision", 3, "int"}, {"WithValue", 4, "value"}}, compares: &comparison{&methodSortedMap_Get, 0, 2, 4}}
+var methodSortedMap_Remove = method{path: "/quorate.v1.SortedMapService/Remove", options: []parameter{{"WithRevision", 3, "int"}, {"WithValue", 4, "value"}}, compares: &comparison{&methodSortedMap_Get, 0, 2, 4, 0, 0}}
 
 // Remove is [SortedMap.Remove] as a step.
 func (h SortedMapSteps[K, V]) Remove(key K, options ...Option) *Step[bool] {
@@ -4969,9 +4981,6 @@ func (h SortedMapSteps[K, V]) Increment(key K, options ...Option) *Step[int64] {
 // time to live. For a rate limit, add WithKeepLifetime: then the time to live is set only by the call that
 // creates the entry.
 //
-// With WithSession, this call or AddOnce can be refused although it has counted: if the client resends it
-// after a failover, and a quota or a right changes meanwhile. So read the entry before you retry.
-//
 // Options: [WithN] (Default: 1), [WithCreate] (Default: true), [WithTTL] ([Forever]: never), [WithSession],
 // [WithKeepLifetime].
 func (h SortedMap[K, V]) Increment(ctx context.Context, key K, options ...Option) (int64, error) {
@@ -5013,7 +5022,7 @@ func (h SortedMapSteps[K, V]) WaitFor(keys []K) *Step[map[K]V] {
 // WaitFor waits until each of these keys has had an entry, and returns the values that it found.
 //
 // It watches only these keys, and does not poll. For more than 256 keys it watches every key that shares
-// their common prefix. It may miss an entry that is removed again at once.
+// their common prefix. It also finds an entry that is removed again at once.
 func (h SortedMap[K, V]) WaitFor(ctx context.Context, keys []K) (map[K]V, error) {
 	return h.Step().WaitFor(keys).run(ctx)
 }
@@ -5065,7 +5074,7 @@ func (h SortedMap[K, V]) Clear(ctx context.Context) error {
 	return h.Step().Clear().do(ctx)
 }
 
-var methodSortedMap_GetMany = method{path: "/quorate.v1.SortedMapService/GetMany", reads: true, splits: 2, options: []parameter{{"WithRead", 3, "ReadLevel"}}}
+var methodSortedMap_GetMany = method{path: "/quorate.v1.SortedMapService/GetMany", reads: true, options: []parameter{{"WithRead", 3, "ReadLevel"}}}
 
 // GetMany is [SortedMap.GetMany] as a step.
 func (h SortedMapSteps[K, V]) GetMany(keys []K, options ...Option) *Step[map[K]V] {
@@ -5074,8 +5083,14 @@ func (h SortedMapSteps[K, V]) GetMany(keys []K, options ...Option) *Step[map[K]V
 	return s
 }
 
-// GetMany returns the values of the keys that have entries. The keys are read in pages, and each page is read
-// atomically. A page holds up to 1,000 keys and 256 KiB from one partition.
+// GetMany returns the values of the keys that have entries.
+//
+// A linearizable read shows all keys at one moment. Keys in several partitions take a second round trip, to
+// check that none has changed. If they keep changing, the call reads them in a transaction, for which their
+// writers wait. It fails with [ErrTooLarge] if they fit no transaction, as in over 256 partitions.
+//
+// At a weaker consistency level, only each page is atomic. A page holds up to 1,000 keys and 256 KiB from one
+// partition.
 //
 // Options: [WithRead].
 func (h SortedMap[K, V]) GetMany(ctx context.Context, keys []K, options ...Option) (map[K]V, error) {
@@ -6296,8 +6311,8 @@ var methodLog_Tail = method{path: "/quorate.v1.LogService/Tail", lists: true, cu
 // restored from a backup. Fails with [ErrDeleted] if the log is deleted; that error may come only when the
 // log is written again.
 //
-// If WithFrom is absent, it yields only entries that are appended after the loop has begun, which may be
-// later than this call.
+// If WithFrom is absent, it yields the entries from this call on. It may also yield an entry that another
+// client appended shortly before the call.
 //
 // Options: [WithFrom].
 func (h Log[V]) Tail(ctx context.Context, options ...Option) iter.Seq2[LogEntry[V], error] {
@@ -6419,9 +6434,10 @@ func (h LogSteps[V]) Retain(options ...Option) *Step[struct{}] {
 	return s
 }
 
-// Retain sets the log's retention limits: the number of entries, the total size of their values in bytes, and
-// their age. nothing means no limit. The oldest entries are removed when any limit is exceeded. Size and age
-// may be exceeded by 3 % for a while, and the size limit never removes the newest entry.
+// Retain changes the log's retention limits: the number of entries, the total size of their values in bytes,
+// and their age. A limit that the call does not name stays as it is, and 0 removes one. The oldest entries
+// are removed when any limit is exceeded. Size and age may be exceeded by 3 % for a while, and the size limit
+// never removes the newest entry.
 //
 // Options: [WithEntries], [WithSize], [WithAge] ([Forever]: never).
 func (h Log[V]) Retain(ctx context.Context, options ...Option) error {
@@ -6852,7 +6868,7 @@ func (h Tree[V]) Contains(ctx context.Context, path string, options ...Option) (
 	return h.Step().Contains(path, options...).run(ctx)
 }
 
-var methodTree_Set = method{path: "/quorate.v1.TreeService/Set", options: []parameter{{"WithRevision", 4, "int"}}}
+var methodTree_Set = method{path: "/quorate.v1.TreeService/Set", options: []parameter{{"WithRevision", 4, "int"}}, compares: &comparison{&methodTree_Entry, 0, 2, 3, 0, 4}}
 
 // Set is [Tree.Set] as a step.
 func (h TreeSteps[V]) Set(path string, value V, options ...Option) OptionalStep[int64] {
@@ -7124,7 +7140,7 @@ func (h KV[K, V]) PutIfAbsent(ctx context.Context, key K, value V, options ...Op
 	return h.Step().PutIfAbsent(key, value, options...).run(ctx)
 }
 
-var methodKv_Replace = method{path: "/quorate.v1.KvService/Replace", options: []parameter{{"WithLease", 5, "int"}}}
+var methodKv_Replace = method{path: "/quorate.v1.KvService/Replace", options: []parameter{{"WithLease", 5, "int"}}, compares: &comparison{&methodKv_Entry, 0, 2, 3, 0, 4}}
 
 // Replace is [KV.Replace] as a step.
 func (h KVSteps[K, V]) Replace(key K, value V, revision int64, options ...Option) *Step[bool] {
@@ -7136,6 +7152,9 @@ func (h KVSteps[K, V]) Replace(key K, value V, revision int64, options ...Option
 }
 
 // Replace sets the entry if it still has revision. Returns whether it did.
+//
+// The entry keeps its lease, unless WithLease names another, or is 0 for none. To keep either, the call first
+// reads the entry.
 //
 // Options: [WithLease].
 func (h KV[K, V]) Replace(ctx context.Context, key K, value V, revision int64, options ...Option) (bool, error) {
@@ -7159,7 +7178,7 @@ func (h KV[K, V]) Remove(ctx context.Context, key K, options ...Option) (bool, e
 	return h.Step().Remove(key, options...).run(ctx)
 }
 
-var methodKv_Transact = method{path: "/quorate.v1.KvService/Transact", compares: &comparison{&methodKv_Get, 2, 1, 3}}
+var methodKv_Transact = method{path: "/quorate.v1.KvService/Transact", compares: &comparison{&methodKv_Get, 2, 1, 3, 0, 0}}
 
 // Transact is [KV.Transact] as a step.
 func (h KVSteps[K, V]) Transact(checks []Check[K, V], then []KVStep[K, V], otherwise []KVStep[K, V]) *Step[TransactionResult[K, V]] {
@@ -7618,7 +7637,7 @@ func (h EtcdSteps) Replace(key []byte, value []byte, revision int64, options ...
 }
 
 // Replace sets the entry only if it was last changed at revision. With revision=0, sets it only if it does
-// not exist. Returns whether the entry was set.
+// not exist. Returns whether the entry was set. The entry keeps its lease, unless WithLease names another.
 //
 // Options: [WithLease].
 func (h Etcd) Replace(ctx context.Context, key []byte, value []byte, revision int64, options ...Option) (bool, error) {
@@ -7704,11 +7723,25 @@ func (h EtcdSteps) RemoveRange(options ...Option) *Step[int64] {
 }
 
 // RemoveRange removes the entries from WithStart to before WithEnd, or those with a prefix, atomically.
-// Returns how many there were. Without an argument it removes all entries.
+// Returns how many there were. Fails with [ErrInvalidArgument] if the arguments are missing or empty; use
+// Clear to remove everything.
 //
 // Options: [WithStart], [WithEnd], [WithPrefix].
 func (h Etcd) RemoveRange(ctx context.Context, options ...Option) (int64, error) {
 	return h.Step().RemoveRange(options...).run(ctx)
+}
+
+var methodEtcd_Clear = method{path: "/quorate.v1.EtcdService/Clear"}
+
+// Clear is [Etcd.Clear] as a step.
+func (h EtcdSteps) Clear() *Step[struct{}] {
+	s := newStep(&h.handle, &methodEtcd_Clear, nil, getNothing)
+	return s
+}
+
+// Clear removes all entries atomically. Earlier revisions can still be read.
+func (h Etcd) Clear(ctx context.Context) error {
+	return h.Step().Clear().do(ctx)
 }
 
 var methodEtcd_Grant = method{path: "/quorate.v1.EtcdService/Grant", options: []parameter{{"WithLease", 3, "int"}}}

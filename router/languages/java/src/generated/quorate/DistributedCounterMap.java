@@ -59,8 +59,8 @@ public final class DistributedCounterMap<K> {
     }
 
     /**
-     * Returns the numbers of those <code>keys</code> that have entries. Each page of up to 1,000 keys of
-     * one partition is read atomically.
+     * Returns the numbers of those <code>keys</code> that have entries. A linearizable read shows all
+     * keys at one moment, as <code>getMany</code> does.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -214,8 +214,9 @@ public final class DistributedCounterMap<K> {
      * Iterates over keys and numbers, the highest number first, and ends after <code>limit</code> entries
      * (absent: all). It reads only the entries that it returns, plus one page of each partition.
      *
-     * <p>Each page is read atomically. An entry whose number changes meanwhile may come twice or not at
-     * all.
+     * <p>An entry that exists throughout comes exactly once, with the number that it had when the
+     * iteration began. Throws CompactedException if the loop is so slow that changes leave the history
+     * between two pages.
      *
      * @param options <code>limit</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -339,8 +340,8 @@ public final class DistributedCounterMap<K> {
         }
 
         /**
-         * Returns the numbers of those <code>keys</code> that have entries. Each page of up to 1,000 keys of
-         * one partition is read atomically.
+         * Returns the numbers of those <code>keys</code> that have entries. A linearizable read shows all
+         * keys at one moment, as <code>getMany</code> does.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -552,14 +553,14 @@ public final class DistributedCounterMap<K> {
         }
 
         /**
-         * Returns the numbers of those <code>keys</code> that have entries. Each page of up to 1,000 keys of
-         * one partition is read atomically.
+         * Returns the numbers of those <code>keys</code> that have entries. A linearizable read shows all
+         * keys at one moment, as <code>getMany</code> does.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
         public Step<Map<K, Long>> getMany(Collection<? extends K> keys, Option... options) {
             return new Request(target, "/quorate.v1.CounterMapService/GetMany", Request.Mode.READ, options)
-                .split(2, k, keys)
+                .putAll(2, k, keys)
                 .option(3, Wire.ofReadLevel(), "read")
                 .turn(Order.Turn.READ)
                 .step(in -> in.dict(1, Wire.ofKeyIntPair(k)));

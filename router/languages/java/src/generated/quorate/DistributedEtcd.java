@@ -71,7 +71,8 @@ public final class DistributedEtcd {
 
     /**
      * Sets the entry only if it was last changed at <code>revision</code>. With <code>revision=0</code>,
-     * sets it only if it does not exist. Returns whether the entry was set.
+     * sets it only if it does not exist. Returns whether the entry was set. The entry keeps its lease,
+     * unless <code>lease</code> names another.
      *
      * @param options <code>lease</code> (Long), <code>timeout</code>
      */
@@ -144,13 +145,23 @@ public final class DistributedEtcd {
 
     /**
      * Removes the entries from <code>start</code> to before <code>end</code>, or those with a prefix,
-     * atomically. Returns how many there were. Without an argument it removes all entries.
+     * atomically. Returns how many there were. Throws InvalidArgumentException if the arguments are
+     * missing or empty; use <code>clear</code> to remove everything.
      *
      * @param options <code>start</code> (byte[]), <code>end</code> (byte[]), <code>prefix</code>
      * (byte[]), <code>timeout</code>
      */
     public long removeRange(Option... options) {
         return step().removeRange(options).call();
+    }
+
+    /**
+     * Removes all entries atomically. Earlier revisions can still be read.
+     *
+     * @param options <code>timeout</code>
+     */
+    public void clear(Option... options) {
+        step().clear(options).call();
     }
 
     /**
@@ -345,7 +356,8 @@ public final class DistributedEtcd {
 
         /**
          * Sets the entry only if it was last changed at <code>revision</code>. With <code>revision=0</code>,
-         * sets it only if it does not exist. Returns whether the entry was set.
+         * sets it only if it does not exist. Returns whether the entry was set. The entry keeps its lease,
+         * unless <code>lease</code> names another.
          *
          * @param options <code>lease</code> (Long), <code>timeout</code>
          */
@@ -392,13 +404,23 @@ public final class DistributedEtcd {
 
         /**
          * Removes the entries from <code>start</code> to before <code>end</code>, or those with a prefix,
-         * atomically. Returns how many there were. Without an argument it removes all entries.
+         * atomically. Returns how many there were. Throws InvalidArgumentException if the arguments are
+         * missing or empty; use <code>clear</code> to remove everything.
          *
          * @param options <code>start</code> (byte[]), <code>end</code> (byte[]), <code>prefix</code>
          * (byte[]), <code>timeout</code>
          */
         public CompletableFuture<Long> removeRange(Option... options) {
             return step().removeRange(options).start();
+        }
+
+        /**
+         * Removes all entries atomically. Earlier revisions can still be read.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Void> clear(Option... options) {
+            return step().clear(options).start();
         }
 
         /**
@@ -586,7 +608,8 @@ public final class DistributedEtcd {
 
         /**
          * Sets the entry only if it was last changed at <code>revision</code>. With <code>revision=0</code>,
-         * sets it only if it does not exist. Returns whether the entry was set.
+         * sets it only if it does not exist. Returns whether the entry was set. The entry keeps its lease,
+         * unless <code>lease</code> names another.
          *
          * @param options <code>lease</code> (Long), <code>timeout</code>
          */
@@ -652,7 +675,8 @@ public final class DistributedEtcd {
 
         /**
          * Removes the entries from <code>start</code> to before <code>end</code>, or those with a prefix,
-         * atomically. Returns how many there were. Without an argument it removes all entries.
+         * atomically. Returns how many there were. Throws InvalidArgumentException if the arguments are
+         * missing or empty; use <code>clear</code> to remove everything.
          *
          * @param options <code>start</code> (byte[]), <code>end</code> (byte[]), <code>prefix</code>
          * (byte[]), <code>timeout</code>
@@ -663,6 +687,16 @@ public final class DistributedEtcd {
                 .option(3, Codec.BYTES, "end")
                 .option(4, Codec.BYTES, "prefix")
                 .step(in -> in.one(1, Codec.INT));
+        }
+
+        /**
+         * Removes all entries atomically. Earlier revisions can still be read.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Void> clear(Option... options) {
+            return new Request(target, "/quorate.v1.EtcdService/Clear", Request.Mode.WRITE, options)
+                .step(in -> null);
         }
 
         /**

@@ -118,6 +118,9 @@ public final class DistributedKv<K, V> {
     /**
      * Sets the entry if it still has <code>revision</code>. Returns whether it did.
      *
+     * <p>The entry keeps its lease, unless <code>lease</code> names another, or is 0 for none. To keep
+     * either, the call first reads the entry.
+     *
      * @param options <code>lease</code> (Long), <code>timeout</code>
      */
     public boolean replace(K key, V value, long revision, Option... options) {
@@ -452,6 +455,9 @@ public final class DistributedKv<K, V> {
         /**
          * Sets the entry if it still has <code>revision</code>. Returns whether it did.
          *
+         * <p>The entry keeps its lease, unless <code>lease</code> names another, or is 0 for none. To keep
+         * either, the call first reads the entry.
+         *
          * @param options <code>lease</code> (Long), <code>timeout</code>
          */
         public CompletableFuture<Boolean> replace(K key, V value, long revision, Option... options) {
@@ -688,6 +694,9 @@ public final class DistributedKv<K, V> {
         /**
          * Sets the entry if it still has <code>revision</code>. Returns whether it did.
          *
+         * <p>The entry keeps its lease, unless <code>lease</code> names another, or is 0 for none. To keep
+         * either, the call first reads the entry.
+         *
          * @param options <code>lease</code> (Long), <code>timeout</code>
          */
         public Step<Boolean> replace(K key, V value, long revision, Option... options) {
@@ -696,7 +705,8 @@ public final class DistributedKv<K, V> {
                 .put(3, v, value, "value")
                 .put(4, Codec.INT, revision, "revision")
                 .option(5, Codec.INT, "lease")
-                .turn(Order.Turn.WRITE)
+                .compares(v, 0, 2, 3, 0, 4,
+                    new Comparison.Reader("/quorate.v1.KvService/Entry", 4, false))
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -731,7 +741,7 @@ public final class DistributedKv<K, V> {
                 .putAll(2, Wire.ofCheck(k, v), checks)
                 .putAll(3, Wire.ofKvStep(k, v), then)
                 .putAll(4, Wire.ofKvStep(k, v), otherwise)
-                .compares(v, 2, 1, 3,
+                .compares(v, 2, 1, 3, 0, 0,
                     new Comparison.Reader("/quorate.v1.KvService/Get", 4, false))
                 .step(in -> in.one(1, Wire.ofTransactionResult(k, v)));
         }

@@ -100,12 +100,9 @@ public final class DistributedList<V> {
      * or nothing. The values 1, 1.0 and true count as different; the order of dicts' keys does not
      * matter.
      *
-     * <p>Each query searches 2,000 elements atomically, so an element that moves meanwhile may be missed.
-     * For a value that contains a dict with several keys, the client reads the elements itself, like
-     * <code>slice</code>.
-     *
-     * <p>In a long list, this call and <code>remove</code> can miss an element while other clients remove
-     * earlier ones. Hold a lock around changes, or use a sorted map.
+     * <p>Each query searches 2,000 elements. The search misses no element that exists throughout, even if
+     * its index changes. For a value that contains a dict with several keys, the client reads the
+     * elements itself, like <code>slice</code>.
      *
      * @param options <code>start</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -134,8 +131,12 @@ public final class DistributedList<V> {
     /**
      * Iterates over the elements from <code>start</code> up to but not including <code>stop</code>
      * (absent: to the end). Neither index may be negative. Each page of up to 1,000 elements and 256 KiB
-     * is read atomically. If other clients insert or remove elements meanwhile, some elements may come
-     * twice or not at all.
+     * is read atomically.
+     *
+     * <p>If clients insert or remove elements meanwhile, the loop goes on after the last element that it
+     * has read, so no element comes twice or is skipped. It ends after <code>stop - start</code>
+     * elements. Throws CompactedException if the loop is so slow that these changes leave the history
+     * between two pages.
      *
      * @param options <code>start</code> (Long), <code>stop</code> (Long), <code>read</code> (ReadLevel),
      * <code>timeout</code>
@@ -290,12 +291,9 @@ public final class DistributedList<V> {
          * or nothing. The values 1, 1.0 and true count as different; the order of dicts' keys does not
          * matter.
          *
-         * <p>Each query searches 2,000 elements atomically, so an element that moves meanwhile may be missed.
-         * For a value that contains a dict with several keys, the client reads the elements itself, like
-         * <code>slice</code>.
-         *
-         * <p>In a long list, this call and <code>remove</code> can miss an element while other clients remove
-         * earlier ones. Hold a lock around changes, or use a sorted map.
+         * <p>Each query searches 2,000 elements. The search misses no element that exists throughout, even if
+         * its index changes. For a value that contains a dict with several keys, the client reads the
+         * elements itself, like <code>slice</code>.
          *
          * @param options <code>start</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -457,7 +455,7 @@ public final class DistributedList<V> {
         public Step<Boolean> remove(V value, Option... options) {
             return new Request(target, "/quorate.v1.ListService/Remove", Request.Mode.WRITE, options)
                 .put(2, v, value, "value")
-                .compares(v, 0, 0, 2,
+                .compares(v, 0, 0, 2, 0, 0,
                     new Comparison.Reader("/quorate.v1.ListService/Slice", 4, true))
                 .step(in -> in.one(1, Codec.BOOL));
         }
@@ -467,12 +465,9 @@ public final class DistributedList<V> {
          * or nothing. The values 1, 1.0 and true count as different; the order of dicts' keys does not
          * matter.
          *
-         * <p>Each query searches 2,000 elements atomically, so an element that moves meanwhile may be missed.
-         * For a value that contains a dict with several keys, the client reads the elements itself, like
-         * <code>slice</code>.
-         *
-         * <p>In a long list, this call and <code>remove</code> can miss an element while other clients remove
-         * earlier ones. Hold a lock around changes, or use a sorted map.
+         * <p>Each query searches 2,000 elements. The search misses no element that exists throughout, even if
+         * its index changes. For a value that contains a dict with several keys, the client reads the
+         * elements itself, like <code>slice</code>.
          *
          * @param options <code>start</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -482,7 +477,7 @@ public final class DistributedList<V> {
                 .option(3, Codec.INT, "start")
                 .option(4, Wire.ofReadLevel(), "read")
                 .turn(Order.Turn.READ)
-                .compares(v, 0, 0, 2,
+                .compares(v, 0, 0, 2, 0, 0,
                     new Comparison.Reader("/quorate.v1.ListService/Slice", 4, true))
                 .step(in -> Optional.ofNullable(in.optional(1, Codec.INT)));
         }

@@ -84,8 +84,8 @@ public final class DistributedLog<V> {
      * CompactedException if the cluster is restored from a backup. Throws DeletedException if the log is
      * deleted; that error may come only when the log is written again.
      *
-     * <p>If <code>from</code> is absent, it yields only entries that are appended after the loop has
-     * begun, which may be later than this call.
+     * <p>If <code>from</code> is absent, it yields the entries from this call on. It may also yield an
+     * entry that another client appended shortly before the call.
      *
      * @param options <code>from</code> (Long), <code>timeout</code>
      */
@@ -176,10 +176,10 @@ public final class DistributedLog<V> {
     }
 
     /**
-     * Sets the log's retention limits: the number of entries, the total size of their values in bytes,
-     * and their age in seconds. nothing means no limit. The oldest entries are removed when any limit is
-     * exceeded. Size and age may be exceeded by 3 % for a while, and the size limit never removes the
-     * newest entry.
+     * Changes the log's retention limits: the number of entries, the total size of their values in bytes,
+     * and their age. A limit that the call does not name stays as it is, and 0 removes one. The oldest
+     * entries are removed when any limit is exceeded. Size and age may be exceeded by 3 % for a while,
+     * and the size limit never removes the newest entry.
      *
      * @param options <code>entries</code> (Long), <code>size</code> (Long), <code>age</code> (Duration),
      * <code>timeout</code>
@@ -355,10 +355,10 @@ public final class DistributedLog<V> {
         }
 
         /**
-         * Sets the log's retention limits: the number of entries, the total size of their values in bytes,
-         * and their age in seconds. nothing means no limit. The oldest entries are removed when any limit is
-         * exceeded. Size and age may be exceeded by 3 % for a while, and the size limit never removes the
-         * newest entry.
+         * Changes the log's retention limits: the number of entries, the total size of their values in bytes,
+         * and their age. A limit that the call does not name stays as it is, and 0 removes one. The oldest
+         * entries are removed when any limit is exceeded. Size and age may be exceeded by 3 % for a while,
+         * and the size limit never removes the newest entry.
          *
          * @param options <code>entries</code> (Long), <code>size</code> (Long), <code>age</code> (Duration),
          * <code>timeout</code>
@@ -543,10 +543,10 @@ public final class DistributedLog<V> {
         }
 
         /**
-         * Sets the log's retention limits: the number of entries, the total size of their values in bytes,
-         * and their age in seconds. nothing means no limit. The oldest entries are removed when any limit is
-         * exceeded. Size and age may be exceeded by 3 % for a while, and the size limit never removes the
-         * newest entry.
+         * Changes the log's retention limits: the number of entries, the total size of their values in bytes,
+         * and their age. A limit that the call does not name stays as it is, and 0 removes one. The oldest
+         * entries are removed when any limit is exceeded. Size and age may be exceeded by 3 % for a while,
+         * and the size limit never removes the newest entry.
          *
          * @param options <code>entries</code> (Long), <code>size</code> (Long), <code>age</code> (Duration),
          * <code>timeout</code>

@@ -26,8 +26,8 @@ import java.util.function.UnaryOperator;
  *
  * <p>A map has 16 partitions by default. When the map is created, <code>partitions</code> can choose
  * from 1 to 1,024, and <code>pinned</code> chooses a single partition. The hash of an entry's key
- * selects its partition. Calls about one entry are linearizable. A call about several entries is
- * atomic within a partition at most.
+ * selects its partition. Calls about one entry are linearizable, and so is <code>getMany</code>. Any
+ * other call about several entries is atomic within a partition at most.
  *
  * <p><code>ttl</code> is a time to live in seconds, above 0. It is measured on the cluster's
  * replicated clock. An entry never expires early, but may stay visible a little longer. That clock
@@ -39,10 +39,14 @@ import java.util.function.UnaryOperator;
  * removes the entry or puts it again. The put itself fails with SessionLostException if the lease is
  * lost meanwhile.
  *
- * <p>A write without <code>ttl</code> or <code>session</code> makes the entry permanent, except
+ * <p>Without <code>ttl</code> or <code>session</code>, <code>put</code>, <code>putMany</code> and
+ * <code>getAndPut</code> make the entry permanent. The calls that update an entry keep its expiry or
+ * session: <code>replace</code>, <code>compareAndSet</code>, <code>compute</code>,
  * <code>increment</code> and <code>addOnce</code>. With <code>keepLifetime</code>, an entry that
- * exists keeps its expiry or session, so <code>ttl</code> and <code>session</code> apply only to a
- * new entry.
+ * exists always keeps them, so <code>ttl</code> and <code>session</code> apply only to a new entry.
+ *
+ * <p><code>replace</code>, <code>compareAndSet</code> and <code>compute</code> make the entry
+ * permanent if <code>keepLifetime</code> is given as false.
  *
  * <p>Each key has a lock, whether or not it has an entry, see <code>KeyLock</code>. The lock is
  * advisory: clients that do not ask for it can still change the entry.
@@ -156,7 +160,8 @@ public final class DistributedMap<K, V> {
     }
 
     /**
-     * Sets the entry if its value still has <code>revision</code>. Returns whether it did.
+     * Sets the entry if its value still has <code>revision</code>. Returns whether it did. The entry
+     * keeps its lifetime, unless the call names another.
      *
      * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
      * <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -167,7 +172,8 @@ public final class DistributedMap<K, V> {
 
     /**
      * Sets the entry to <code>updated</code> if it exists and its value is <code>old</code>. Returns
-     * whether it did. The two encoded values together may have at most 1 MiB.
+     * whether it did. The entry keeps its lifetime, unless the call names another. The two encoded values
+     * together may have at most 1 MiB.
      *
      * <p>An equal value matches even if it is stored in another form, such as a dict with its keys in
      * another order. If the stored bytes differ from the encoding of <code>old</code>, the call can take
@@ -238,10 +244,6 @@ public final class DistributedMap<K, V> {
      * call with <code>ttl</code> restarts the time to live. For a rate limit, add
      * <code>keepLifetime</code>: then the time to live is set only by the call that creates the entry.
      *
-     * <p>With <code>session=true</code>, this call or <code>addOnce</code> can be refused although it has
-     * counted: if the client resends it after a failover, and a quota or a right changes meanwhile. So
-     * read the entry before you retry.
-     *
      * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>ttl</code> (Duration),
      * <code>session</code> (Boolean), <code>keepLifetime</code> (Boolean), <code>timeout</code>
      */
@@ -269,7 +271,7 @@ public final class DistributedMap<K, V> {
      * Waits until each of these keys has had an entry, and returns the values that it found.
      *
      * <p>It watches only these keys, and does not poll. For more than 256 keys it watches every key that
-     * shares their common prefix. It may miss an entry that is removed again at once.
+     * shares their common prefix. It also finds an entry that is removed again at once.
      *
      * @param options <code>timeout</code>
      */
@@ -310,8 +312,15 @@ public final class DistributedMap<K, V> {
     }
 
     /**
-     * Returns the values of the <code>keys</code> that have entries. The keys are read in pages, and each
-     * page is read atomically. A page holds up to 1,000 keys and 256 KiB from one partition.
+     * Returns the values of the <code>keys</code> that have entries.
+     *
+     * <p>A linearizable read shows all keys at one moment. Keys in several partitions take a second round
+     * trip, to check that none has changed. If they keep changing, the call reads them in a transaction,
+     * for which their writers wait. It fails with TooLargeException if they fit no transaction, as in
+     * over 256 partitions.
+     *
+     * <p>At a weaker consistency level, only each page is atomic. A page holds up to 1,000 keys and 256
+     * KiB from one partition.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -439,14 +448,20 @@ public final class DistributedMap<K, V> {
     /**
      * Stores the function's result, and returns it. The function gets the present value, or null if there is
      * none. If another client writes meanwhile, it is called again. The options are those of {@code replace}.
+     *
+     * <p>The entry keeps the stored fields that the class lacks, and its lifetime unless an option names another.
+     * Throws InvalidArgumentException if such a field is in a list or set that has changed and is not empty.
      */
     public V compute(K key, UnaryOperator<V> function, Option... options) {
         long deadline = Clock.deadline(new Options("compute", options).take("timeout", Codec.SECONDS));
+        var raw = new DistributedMap<>(target, k, Codec.BYTES);
         while (true) {
-            var old = entry(key, Options.until(deadline, Option.read(ReadLevel.LINEARIZABLE))).orElse(null);
-            V value = function.apply(old == null ? null : old.value());
+            var old = raw.entry(key, Options.until(deadline, Option.read(ReadLevel.LINEARIZABLE))).orElse(null);
+            V value = function.apply(old == null ? null : v.decode(old.value()));
+            byte[] data = (byte[]) v.write().apply(value);
+            if (old != null) data = UnknownFields.keep(v, old.value(), data);
             var rest = Options.until(deadline, options);
-            if (old == null ? putIfAbsent(key, value, rest) : replace(key, value, old.revision(), rest)) {
+            if (old == null ? raw.putIfAbsent(key, data, rest) : raw.replace(key, data, old.revision(), rest)) {
                 return value;
             }
         }
@@ -539,7 +554,8 @@ public final class DistributedMap<K, V> {
         }
 
         /**
-         * Sets the entry if its value still has <code>revision</code>. Returns whether it did.
+         * Sets the entry if its value still has <code>revision</code>. Returns whether it did. The entry
+         * keeps its lifetime, unless the call names another.
          *
          * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
          * <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -550,7 +566,8 @@ public final class DistributedMap<K, V> {
 
         /**
          * Sets the entry to <code>updated</code> if it exists and its value is <code>old</code>. Returns
-         * whether it did. The two encoded values together may have at most 1 MiB.
+         * whether it did. The entry keeps its lifetime, unless the call names another. The two encoded values
+         * together may have at most 1 MiB.
          *
          * <p>An equal value matches even if it is stored in another form, such as a dict with its keys in
          * another order. If the stored bytes differ from the encoding of <code>old</code>, the call can take
@@ -621,10 +638,6 @@ public final class DistributedMap<K, V> {
          * call with <code>ttl</code> restarts the time to live. For a rate limit, add
          * <code>keepLifetime</code>: then the time to live is set only by the call that creates the entry.
          *
-         * <p>With <code>session=true</code>, this call or <code>addOnce</code> can be refused although it has
-         * counted: if the client resends it after a failover, and a quota or a right changes meanwhile. So
-         * read the entry before you retry.
-         *
          * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>ttl</code> (Duration),
          * <code>session</code> (Boolean), <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
@@ -652,7 +665,7 @@ public final class DistributedMap<K, V> {
          * Waits until each of these keys has had an entry, and returns the values that it found.
          *
          * <p>It watches only these keys, and does not poll. For more than 256 keys it watches every key that
-         * shares their common prefix. It may miss an entry that is removed again at once.
+         * shares their common prefix. It also finds an entry that is removed again at once.
          *
          * @param options <code>timeout</code>
          */
@@ -693,8 +706,15 @@ public final class DistributedMap<K, V> {
         }
 
         /**
-         * Returns the values of the <code>keys</code> that have entries. The keys are read in pages, and each
-         * page is read atomically. A page holds up to 1,000 keys and 256 KiB from one partition.
+         * Returns the values of the <code>keys</code> that have entries.
+         *
+         * <p>A linearizable read shows all keys at one moment. Keys in several partitions take a second round
+         * trip, to check that none has changed. If they keep changing, the call reads them in a transaction,
+         * for which their writers wait. It fails with TooLargeException if they fit no transaction, as in
+         * over 256 partitions.
+         *
+         * <p>At a weaker consistency level, only each page is atomic. A page holds up to 1,000 keys and 256
+         * KiB from one partition.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -873,7 +893,8 @@ public final class DistributedMap<K, V> {
         }
 
         /**
-         * Sets the entry if its value still has <code>revision</code>. Returns whether it did.
+         * Sets the entry if its value still has <code>revision</code>. Returns whether it did. The entry
+         * keeps its lifetime, unless the call names another.
          *
          * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
          * <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -887,12 +908,15 @@ public final class DistributedMap<K, V> {
                 .option(6, Codec.BOOL, "session")
                 .option(7, Codec.BOOL, "keepLifetime")
                 .turn(Order.Turn.WRITE)
+                .compares(v, 0, 2, 3, 0, 4,
+                    new Comparison.Reader("/quorate.v1.MapService/Entry", 3, false))
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
         /**
          * Sets the entry to <code>updated</code> if it exists and its value is <code>old</code>. Returns
-         * whether it did. The two encoded values together may have at most 1 MiB.
+         * whether it did. The entry keeps its lifetime, unless the call names another. The two encoded values
+         * together may have at most 1 MiB.
          *
          * <p>An equal value matches even if it is stored in another form, such as a dict with its keys in
          * another order. If the stored bytes differ from the encoding of <code>old</code>, the call can take
@@ -910,7 +934,7 @@ public final class DistributedMap<K, V> {
                 .option(6, Codec.BOOL, "session")
                 .option(7, Codec.BOOL, "keepLifetime")
                 .turn(Order.Turn.WRITE)
-                .compares(v, 0, 2, 3,
+                .compares(v, 0, 2, 3, 4, 0,
                     new Comparison.Reader("/quorate.v1.MapService/Get", 3, false))
                 .step(in -> in.one(1, Codec.BOOL));
         }
@@ -928,7 +952,7 @@ public final class DistributedMap<K, V> {
                 .option(3, Codec.INT, "revision")
                 .option(4, v, "value")
                 .turn(Order.Turn.WRITE)
-                .compares(v, 0, 2, 4,
+                .compares(v, 0, 2, 4, 0, 0,
                     new Comparison.Reader("/quorate.v1.MapService/Get", 3, false))
                 .step(in -> in.one(1, Codec.BOOL));
         }
@@ -991,10 +1015,6 @@ public final class DistributedMap<K, V> {
          * call with <code>ttl</code> restarts the time to live. For a rate limit, add
          * <code>keepLifetime</code>: then the time to live is set only by the call that creates the entry.
          *
-         * <p>With <code>session=true</code>, this call or <code>addOnce</code> can be refused although it has
-         * counted: if the client resends it after a failover, and a quota or a right changes meanwhile. So
-         * read the entry before you retry.
-         *
          * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>ttl</code> (Duration),
          * <code>session</code> (Boolean), <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
@@ -1037,7 +1057,7 @@ public final class DistributedMap<K, V> {
          * Waits until each of these keys has had an entry, and returns the values that it found.
          *
          * <p>It watches only these keys, and does not poll. For more than 256 keys it watches every key that
-         * shares their common prefix. It may miss an entry that is removed again at once.
+         * shares their common prefix. It also finds an entry that is removed again at once.
          *
          * @param options <code>timeout</code>
          */
@@ -1090,14 +1110,21 @@ public final class DistributedMap<K, V> {
         }
 
         /**
-         * Returns the values of the <code>keys</code> that have entries. The keys are read in pages, and each
-         * page is read atomically. A page holds up to 1,000 keys and 256 KiB from one partition.
+         * Returns the values of the <code>keys</code> that have entries.
+         *
+         * <p>A linearizable read shows all keys at one moment. Keys in several partitions take a second round
+         * trip, to check that none has changed. If they keep changing, the call reads them in a transaction,
+         * for which their writers wait. It fails with TooLargeException if they fit no transaction, as in
+         * over 256 partitions.
+         *
+         * <p>At a weaker consistency level, only each page is atomic. A page holds up to 1,000 keys and 256
+         * KiB from one partition.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
         public Step<Map<K, V>> getMany(Collection<? extends K> keys, Option... options) {
             return new Request(target, "/quorate.v1.MapService/GetMany", Request.Mode.READ, options)
-                .split(2, k, keys)
+                .putAll(2, k, keys)
                 .option(3, Wire.ofReadLevel(), "read")
                 .turn(Order.Turn.READ)
                 .step(in -> in.dict(1, Wire.ofKeyValuePair(k, v)));

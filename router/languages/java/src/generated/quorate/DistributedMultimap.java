@@ -28,9 +28,7 @@ import java.util.concurrent.CompletableFuture;
  * <code>read</code> sets the consistency level of a read; the default is the handle's.
  *
  * <p>A key can still get two equal values: if the one in another form is not among its oldest 100, or
- * if both are put at once. Rewrite such a key with <code>replaceValues</code>. As a step of a
- * transaction across groups, <code>contains</code> can miss a value that has just been put in another
- * form, so use <code>get</code> there.
+ * if both are put at once. Rewrite such a key with <code>replaceValues</code>.
  */
 public final class DistributedMultimap<K, V> {
     private final Codec<K> k;
@@ -137,8 +135,8 @@ public final class DistributedMultimap<K, V> {
      * Replaces all values of <code>key</code> with <code>values</code>. Returns the number of values that
      * the key had before.
      *
-     * <p>The replacement is atomic for up to 160 values and 1 MiB. Further values are added in batches,
-     * as by <code>putMany</code>. If the call fails, some of those values may be missing.
+     * <p>The replacement is atomic. Throws TooLargeException for over 160 values or 1 MiB, and then
+     * changes nothing.
      *
      * @param options <code>timeout</code>
      */
@@ -352,8 +350,8 @@ public final class DistributedMultimap<K, V> {
          * Replaces all values of <code>key</code> with <code>values</code>. Returns the number of values that
          * the key had before.
          *
-         * <p>The replacement is atomic for up to 160 values and 1 MiB. Further values are added in batches,
-         * as by <code>putMany</code>. If the call fails, some of those values may be missing.
+         * <p>The replacement is atomic. Throws TooLargeException for over 160 values or 1 MiB, and then
+         * changes nothing.
          *
          * @param options <code>timeout</code>
          */
@@ -474,7 +472,7 @@ public final class DistributedMultimap<K, V> {
                 .put(3, v, value, "value")
                 .option(4, Wire.ofReadLevel(), "read")
                 .turn(Order.Turn.READ)
-                .compares(v, 0, 2, 3,
+                .compares(v, 0, 2, 3, 0, 0,
                     new Comparison.Reader("/quorate.v1.MultimapService/Values", 3, true))
                 .step(in -> in.one(1, Codec.BOOL));
         }
@@ -528,7 +526,7 @@ public final class DistributedMultimap<K, V> {
             return new Request(target, "/quorate.v1.MultimapService/Remove", Request.Mode.WRITE, options)
                 .put(2, k, key, "key")
                 .put(3, v, value, "value")
-                .compares(v, 0, 2, 3,
+                .compares(v, 0, 2, 3, 0, 0,
                     new Comparison.Reader("/quorate.v1.MultimapService/Values", 3, true))
                 .step(in -> in.one(1, Codec.BOOL));
         }
@@ -548,8 +546,8 @@ public final class DistributedMultimap<K, V> {
          * Replaces all values of <code>key</code> with <code>values</code>. Returns the number of values that
          * the key had before.
          *
-         * <p>The replacement is atomic for up to 160 values and 1 MiB. Further values are added in batches,
-         * as by <code>putMany</code>. If the call fails, some of those values may be missing.
+         * <p>The replacement is atomic. Throws TooLargeException for over 160 values or 1 MiB, and then
+         * changes nothing.
          *
          * @param options <code>timeout</code>
          */

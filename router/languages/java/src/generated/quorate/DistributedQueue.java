@@ -15,9 +15,9 @@ import java.util.concurrent.CompletableFuture;
  * the queue, even if that write is a <code>take</code>. <code>configure</code> changes the capacity.
  *
  * <p><code>poll</code> and <code>take</code> remove an element and deliver it to this caller only. If
- * the call is cancelled, the element returns to its place. **An element is lost** if the client dies,
- * or loses its lease, after the queue has delivered the element. There is no acknowledgement, and
- * each element is delivered at most once.
+ * the call is cancelled, the element returns to its place. Each element is delivered at most once, so
+ * **an element is lost** if its receiver dies before it has processed it. That includes the one round
+ * trip in which the client fetches the element. A <code>take</code> that only waits can lose nothing.
  *
  * <p>Other clients may offer bytes that are not a valid value. <code>poll</code> and
  * <code>take</code> remove such an element and raise <code>UnreadableException</code>, whose
@@ -83,9 +83,12 @@ public final class DistributedQueue<V> {
      * Removes the first element and returns it; waits for one if the queue is empty. Waiting callers are
      * served in the order of their calls.
      *
+     * <p>The queue sets an element aside for a waiting call, and the client then fetches it. If the
+     * client is dead or cut off, the element returns to its place when the session ends.
+     *
      * <p>Throws SessionLostException if the lease is lost while waiting, and OverloadedException if too
-     * many callers wait. A cancelled call leaves the queue as it was, unless the session ends first.
-     * Cancelling may take up to a second.
+     * many callers wait. A cancelled call puts back an element that was on its way. In an outage,
+     * cancelling may take two seconds.
      *
      * @param options <code>timeout</code>
      */
@@ -245,9 +248,12 @@ public final class DistributedQueue<V> {
          * Removes the first element and returns it; waits for one if the queue is empty. Waiting callers are
          * served in the order of their calls.
          *
+         * <p>The queue sets an element aside for a waiting call, and the client then fetches it. If the
+         * client is dead or cut off, the element returns to its place when the session ends.
+         *
          * <p>Throws SessionLostException if the lease is lost while waiting, and OverloadedException if too
-         * many callers wait. A cancelled call leaves the queue as it was, unless the session ends first.
-         * Cancelling may take up to a second.
+         * many callers wait. A cancelled call puts back an element that was on its way. In an outage,
+         * cancelling may take two seconds.
          *
          * @param options <code>timeout</code>
          */
@@ -387,9 +393,12 @@ public final class DistributedQueue<V> {
          * Removes the first element and returns it; waits for one if the queue is empty. Waiting callers are
          * served in the order of their calls.
          *
+         * <p>The queue sets an element aside for a waiting call, and the client then fetches it. If the
+         * client is dead or cut off, the element returns to its place when the session ends.
+         *
          * <p>Throws SessionLostException if the lease is lost while waiting, and OverloadedException if too
-         * many callers wait. A cancelled call leaves the queue as it was, unless the session ends first.
-         * Cancelling may take up to a second.
+         * many callers wait. A cancelled call puts back an element that was on its way. In an outage,
+         * cancelling may take two seconds.
          *
          * @param options <code>timeout</code>
          */

@@ -332,7 +332,8 @@ public final class DistributedSortedMap<K, V> {
     }
 
     /**
-     * Sets the entry if its value still has <code>revision</code>. Returns whether it did.
+     * Sets the entry if its value still has <code>revision</code>. Returns whether it did. The entry
+     * keeps its lifetime, unless the call names another.
      *
      * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
      * <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -343,7 +344,8 @@ public final class DistributedSortedMap<K, V> {
 
     /**
      * Sets the entry to <code>updated</code> if it exists and its value is <code>old</code>. Returns
-     * whether it did. The two encoded values together may have at most 1 MiB.
+     * whether it did. The entry keeps its lifetime, unless the call names another. The two encoded values
+     * together may have at most 1 MiB.
      *
      * <p>An equal value matches even if it is stored in another form, such as a dict with its keys in
      * another order. If the stored bytes differ from the encoding of <code>old</code>, the call can take
@@ -414,10 +416,6 @@ public final class DistributedSortedMap<K, V> {
      * call with <code>ttl</code> restarts the time to live. For a rate limit, add
      * <code>keepLifetime</code>: then the time to live is set only by the call that creates the entry.
      *
-     * <p>With <code>session=true</code>, this call or <code>addOnce</code> can be refused although it has
-     * counted: if the client resends it after a failover, and a quota or a right changes meanwhile. So
-     * read the entry before you retry.
-     *
      * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>ttl</code> (Duration),
      * <code>session</code> (Boolean), <code>keepLifetime</code> (Boolean), <code>timeout</code>
      */
@@ -445,7 +443,7 @@ public final class DistributedSortedMap<K, V> {
      * Waits until each of these keys has had an entry, and returns the values that it found.
      *
      * <p>It watches only these keys, and does not poll. For more than 256 keys it watches every key that
-     * shares their common prefix. It may miss an entry that is removed again at once.
+     * shares their common prefix. It also finds an entry that is removed again at once.
      *
      * @param options <code>timeout</code>
      */
@@ -486,8 +484,15 @@ public final class DistributedSortedMap<K, V> {
     }
 
     /**
-     * Returns the values of the <code>keys</code> that have entries. The keys are read in pages, and each
-     * page is read atomically. A page holds up to 1,000 keys and 256 KiB from one partition.
+     * Returns the values of the <code>keys</code> that have entries.
+     *
+     * <p>A linearizable read shows all keys at one moment. Keys in several partitions take a second round
+     * trip, to check that none has changed. If they keep changing, the call reads them in a transaction,
+     * for which their writers wait. It fails with TooLargeException if they fit no transaction, as in
+     * over 256 partitions.
+     *
+     * <p>At a weaker consistency level, only each page is atomic. A page holds up to 1,000 keys and 256
+     * KiB from one partition.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -579,14 +584,20 @@ public final class DistributedSortedMap<K, V> {
     /**
      * Stores the function's result, and returns it. The function gets the present value, or null if there is
      * none. If another client writes meanwhile, it is called again. The options are those of {@code replace}.
+     *
+     * <p>The entry keeps the stored fields that the class lacks, and its lifetime unless an option names another.
+     * Throws InvalidArgumentException if such a field is in a list or set that has changed and is not empty.
      */
     public V compute(K key, UnaryOperator<V> function, Option... options) {
         long deadline = Clock.deadline(new Options("compute", options).take("timeout", Codec.SECONDS));
+        var raw = new DistributedSortedMap<>(target, k, Codec.BYTES);
         while (true) {
-            var old = entry(key, Options.until(deadline, Option.read(ReadLevel.LINEARIZABLE))).orElse(null);
-            V value = function.apply(old == null ? null : old.value());
+            var old = raw.entry(key, Options.until(deadline, Option.read(ReadLevel.LINEARIZABLE))).orElse(null);
+            V value = function.apply(old == null ? null : v.decode(old.value()));
+            byte[] data = (byte[]) v.write().apply(value);
+            if (old != null) data = UnknownFields.keep(v, old.value(), data);
             var rest = Options.until(deadline, options);
-            if (old == null ? putIfAbsent(key, value, rest) : replace(key, value, old.revision(), rest)) {
+            if (old == null ? raw.putIfAbsent(key, data, rest) : raw.replace(key, data, old.revision(), rest)) {
                 return value;
             }
         }
@@ -798,7 +809,8 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Sets the entry if its value still has <code>revision</code>. Returns whether it did.
+         * Sets the entry if its value still has <code>revision</code>. Returns whether it did. The entry
+         * keeps its lifetime, unless the call names another.
          *
          * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
          * <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -809,7 +821,8 @@ public final class DistributedSortedMap<K, V> {
 
         /**
          * Sets the entry to <code>updated</code> if it exists and its value is <code>old</code>. Returns
-         * whether it did. The two encoded values together may have at most 1 MiB.
+         * whether it did. The entry keeps its lifetime, unless the call names another. The two encoded values
+         * together may have at most 1 MiB.
          *
          * <p>An equal value matches even if it is stored in another form, such as a dict with its keys in
          * another order. If the stored bytes differ from the encoding of <code>old</code>, the call can take
@@ -880,10 +893,6 @@ public final class DistributedSortedMap<K, V> {
          * call with <code>ttl</code> restarts the time to live. For a rate limit, add
          * <code>keepLifetime</code>: then the time to live is set only by the call that creates the entry.
          *
-         * <p>With <code>session=true</code>, this call or <code>addOnce</code> can be refused although it has
-         * counted: if the client resends it after a failover, and a quota or a right changes meanwhile. So
-         * read the entry before you retry.
-         *
          * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>ttl</code> (Duration),
          * <code>session</code> (Boolean), <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
@@ -911,7 +920,7 @@ public final class DistributedSortedMap<K, V> {
          * Waits until each of these keys has had an entry, and returns the values that it found.
          *
          * <p>It watches only these keys, and does not poll. For more than 256 keys it watches every key that
-         * shares their common prefix. It may miss an entry that is removed again at once.
+         * shares their common prefix. It also finds an entry that is removed again at once.
          *
          * @param options <code>timeout</code>
          */
@@ -952,8 +961,15 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Returns the values of the <code>keys</code> that have entries. The keys are read in pages, and each
-         * page is read atomically. A page holds up to 1,000 keys and 256 KiB from one partition.
+         * Returns the values of the <code>keys</code> that have entries.
+         *
+         * <p>A linearizable read shows all keys at one moment. Keys in several partitions take a second round
+         * trip, to check that none has changed. If they keep changing, the call reads them in a transaction,
+         * for which their writers wait. It fails with TooLargeException if they fit no transaction, as in
+         * over 256 partitions.
+         *
+         * <p>At a weaker consistency level, only each page is atomic. A page holds up to 1,000 keys and 256
+         * KiB from one partition.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -1294,7 +1310,8 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Sets the entry if its value still has <code>revision</code>. Returns whether it did.
+         * Sets the entry if its value still has <code>revision</code>. Returns whether it did. The entry
+         * keeps its lifetime, unless the call names another.
          *
          * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean),
          * <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -1308,12 +1325,15 @@ public final class DistributedSortedMap<K, V> {
                 .option(6, Codec.BOOL, "session")
                 .option(7, Codec.BOOL, "keepLifetime")
                 .turn(Order.Turn.WRITE)
+                .compares(v, 0, 2, 3, 0, 4,
+                    new Comparison.Reader("/quorate.v1.SortedMapService/Entry", 3, false))
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
         /**
          * Sets the entry to <code>updated</code> if it exists and its value is <code>old</code>. Returns
-         * whether it did. The two encoded values together may have at most 1 MiB.
+         * whether it did. The entry keeps its lifetime, unless the call names another. The two encoded values
+         * together may have at most 1 MiB.
          *
          * <p>An equal value matches even if it is stored in another form, such as a dict with its keys in
          * another order. If the stored bytes differ from the encoding of <code>old</code>, the call can take
@@ -1331,7 +1351,7 @@ public final class DistributedSortedMap<K, V> {
                 .option(6, Codec.BOOL, "session")
                 .option(7, Codec.BOOL, "keepLifetime")
                 .turn(Order.Turn.WRITE)
-                .compares(v, 0, 2, 3,
+                .compares(v, 0, 2, 3, 4, 0,
                     new Comparison.Reader("/quorate.v1.SortedMapService/Get", 3, false))
                 .step(in -> in.one(1, Codec.BOOL));
         }
@@ -1349,7 +1369,7 @@ public final class DistributedSortedMap<K, V> {
                 .option(3, Codec.INT, "revision")
                 .option(4, v, "value")
                 .turn(Order.Turn.WRITE)
-                .compares(v, 0, 2, 4,
+                .compares(v, 0, 2, 4, 0, 0,
                     new Comparison.Reader("/quorate.v1.SortedMapService/Get", 3, false))
                 .step(in -> in.one(1, Codec.BOOL));
         }
@@ -1412,10 +1432,6 @@ public final class DistributedSortedMap<K, V> {
          * call with <code>ttl</code> restarts the time to live. For a rate limit, add
          * <code>keepLifetime</code>: then the time to live is set only by the call that creates the entry.
          *
-         * <p>With <code>session=true</code>, this call or <code>addOnce</code> can be refused although it has
-         * counted: if the client resends it after a failover, and a quota or a right changes meanwhile. So
-         * read the entry before you retry.
-         *
          * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>ttl</code> (Duration),
          * <code>session</code> (Boolean), <code>keepLifetime</code> (Boolean), <code>timeout</code>
          */
@@ -1458,7 +1474,7 @@ public final class DistributedSortedMap<K, V> {
          * Waits until each of these keys has had an entry, and returns the values that it found.
          *
          * <p>It watches only these keys, and does not poll. For more than 256 keys it watches every key that
-         * shares their common prefix. It may miss an entry that is removed again at once.
+         * shares their common prefix. It also finds an entry that is removed again at once.
          *
          * @param options <code>timeout</code>
          */
@@ -1511,14 +1527,21 @@ public final class DistributedSortedMap<K, V> {
         }
 
         /**
-         * Returns the values of the <code>keys</code> that have entries. The keys are read in pages, and each
-         * page is read atomically. A page holds up to 1,000 keys and 256 KiB from one partition.
+         * Returns the values of the <code>keys</code> that have entries.
+         *
+         * <p>A linearizable read shows all keys at one moment. Keys in several partitions take a second round
+         * trip, to check that none has changed. If they keep changing, the call reads them in a transaction,
+         * for which their writers wait. It fails with TooLargeException if they fit no transaction, as in
+         * over 256 partitions.
+         *
+         * <p>At a weaker consistency level, only each page is atomic. A page holds up to 1,000 keys and 256
+         * KiB from one partition.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
         public Step<Map<K, V>> getMany(Collection<? extends K> keys, Option... options) {
             return new Request(target, "/quorate.v1.SortedMapService/GetMany", Request.Mode.READ, options)
-                .split(2, k, keys)
+                .putAll(2, k, keys)
                 .option(3, Wire.ofReadLevel(), "read")
                 .turn(Order.Turn.READ)
                 .step(in -> in.dict(1, Wire.ofKeyValuePair(k, v)));

@@ -484,6 +484,8 @@ public final class DistributedTree<V> {
                 .put(3, v, value, "value")
                 .option(4, Codec.INT, "revision")
                 .turn(Order.Turn.WRITE)
+                .compares(v, 0, 2, 3, 0, 4,
+                    new Comparison.Reader("/quorate.v1.TreeService/Entry", 3, false))
                 .step(in -> Optional.ofNullable(in.optional(1, Codec.INT)));
         }
 

@@ -22,8 +22,9 @@ import java.util.function.UnaryOperator;
  *
  * <p><code>ttl</code> is a time to live in seconds, above 0. It is measured on the cluster's
  * replicated clock. A value never expires early, but may stay visible a little longer. That clock
- * stands still while the cluster is down. Setting the value again without <code>ttl</code> makes it
- * permanent.
+ * stands still while the cluster is down. Without <code>ttl</code>, <code>set</code> and
+ * <code>getAndSet</code> make the value permanent, while <code>replace</code>,
+ * <code>compareAndSet</code> and <code>compute</code> keep its expiry.
  *
  * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
  * the session lives, a write takes effect exactly once, however often the client has to send it.
@@ -177,14 +178,20 @@ public final class DistributedValue<V> {
     /**
      * Stores the function's result, and returns it. The function gets the present value, or null if there is
      * none. If another client writes meanwhile, it is called again. The options are those of {@code replace}.
+     *
+     * <p>The entry keeps the stored fields that the class lacks, and its lifetime unless an option names another.
+     * Throws InvalidArgumentException if such a field is in a list or set that has changed and is not empty.
      */
     public V compute(UnaryOperator<V> function, Option... options) {
         long deadline = Clock.deadline(new Options("compute", options).take("timeout", Codec.SECONDS));
+        var raw = new DistributedValue<>(target, Codec.BYTES);
         while (true) {
-            var old = entry(Options.until(deadline, Option.read(ReadLevel.LINEARIZABLE))).orElse(null);
-            V value = function.apply(old == null ? null : old.value());
+            var old = raw.entry(Options.until(deadline, Option.read(ReadLevel.LINEARIZABLE))).orElse(null);
+            V value = function.apply(old == null ? null : v.decode(old.value()));
+            byte[] data = (byte[]) v.write().apply(value);
+            if (old != null) data = UnknownFields.keep(v, old.value(), data);
             var rest = Options.until(deadline, options);
-            if (replace(value, old == null ? 0 : old.revision(), rest)) {
+            if (raw.replace(data, old == null ? 0 : old.revision(), rest)) {
                 return value;
             }
         }
@@ -417,6 +424,8 @@ public final class DistributedValue<V> {
                 .put(3, Codec.INT, revision, "revision")
                 .option(4, Codec.SECONDS, "ttl")
                 .turn(Order.Turn.WRITE)
+                .compares(v, 0, 0, 2, 0, 3,
+                    new Comparison.Reader("/quorate.v1.ValueService/Entry", 2, false))
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -437,7 +446,7 @@ public final class DistributedValue<V> {
                 .put(3, v, updated, "updated")
                 .option(4, Codec.SECONDS, "ttl")
                 .turn(Order.Turn.WRITE)
-                .compares(v, 0, 0, 2,
+                .compares(v, 0, 0, 2, 3, 0,
                     new Comparison.Reader("/quorate.v1.ValueService/Get", 2, false))
                 .step(in -> in.one(1, Codec.BOOL));
         }

@@ -54,8 +54,8 @@ public class Primitives {
      *
      * <p>A map has 16 partitions by default. When the map is created, <code>partitions</code> can choose
      * from 1 to 1,024, and <code>pinned</code> chooses a single partition. The hash of an entry's key
-     * selects its partition. Calls about one entry are linearizable. A call about several entries is
-     * atomic within a partition at most.
+     * selects its partition. Calls about one entry are linearizable, and so is <code>getMany</code>. Any
+     * other call about several entries is atomic within a partition at most.
      *
      * <p><code>ttl</code> is a time to live in seconds, above 0. It is measured on the cluster's
      * replicated clock. An entry never expires early, but may stay visible a little longer. That clock
@@ -67,10 +67,14 @@ public class Primitives {
      * removes the entry or puts it again. The put itself fails with SessionLostException if the lease is
      * lost meanwhile.
      *
-     * <p>A write without <code>ttl</code> or <code>session</code> makes the entry permanent, except
+     * <p>Without <code>ttl</code> or <code>session</code>, <code>put</code>, <code>putMany</code> and
+     * <code>getAndPut</code> make the entry permanent. The calls that update an entry keep its expiry or
+     * session: <code>replace</code>, <code>compareAndSet</code>, <code>compute</code>,
      * <code>increment</code> and <code>addOnce</code>. With <code>keepLifetime</code>, an entry that
-     * exists keeps its expiry or session, so <code>ttl</code> and <code>session</code> apply only to a
-     * new entry.
+     * exists always keeps them, so <code>ttl</code> and <code>session</code> apply only to a new entry.
+     *
+     * <p><code>replace</code>, <code>compareAndSet</code> and <code>compute</code> make the entry
+     * permanent if <code>keepLifetime</code> is given as false.
      *
      * <p>Each key has a lock, whether or not it has an entry, see <code>KeyLock</code>. The lock is
      * advisory: clients that do not ask for it can still change the entry.
@@ -116,8 +120,8 @@ public class Primitives {
      *
      * <p>A map has 16 partitions by default. When the map is created, <code>partitions</code> can choose
      * from 1 to 1,024, and <code>pinned</code> chooses a single partition. The hash of an entry's key
-     * selects its partition. Calls about one entry are linearizable. A call about several entries is
-     * atomic within a partition at most.
+     * selects its partition. Calls about one entry are linearizable, and so is <code>getMany</code>. Any
+     * other call about several entries is atomic within a partition at most.
      *
      * <p><code>ttl</code> is a time to live in seconds, above 0. It is measured on the cluster's
      * replicated clock. An entry never expires early, but may stay visible a little longer. That clock
@@ -129,10 +133,14 @@ public class Primitives {
      * removes the entry or puts it again. The put itself fails with SessionLostException if the lease is
      * lost meanwhile.
      *
-     * <p>A write without <code>ttl</code> or <code>session</code> makes the entry permanent, except
+     * <p>Without <code>ttl</code> or <code>session</code>, <code>put</code>, <code>putMany</code> and
+     * <code>getAndPut</code> make the entry permanent. The calls that update an entry keep its expiry or
+     * session: <code>replace</code>, <code>compareAndSet</code>, <code>compute</code>,
      * <code>increment</code> and <code>addOnce</code>. With <code>keepLifetime</code>, an entry that
-     * exists keeps its expiry or session, so <code>ttl</code> and <code>session</code> apply only to a
-     * new entry.
+     * exists always keeps them, so <code>ttl</code> and <code>session</code> apply only to a new entry.
+     *
+     * <p><code>replace</code>, <code>compareAndSet</code> and <code>compute</code> make the entry
+     * permanent if <code>keepLifetime</code> is given as false.
      *
      * <p>Each key has a lock, whether or not it has an entry, see <code>KeyLock</code>. The lock is
      * advisory: clients that do not ask for it can still change the entry.
@@ -224,8 +232,9 @@ public class Primitives {
      *
      * <p><code>ttl</code> is a time to live in seconds, above 0. It is measured on the cluster's
      * replicated clock. A value never expires early, but may stay visible a little longer. That clock
-     * stands still while the cluster is down. Setting the value again without <code>ttl</code> makes it
-     * permanent.
+     * stands still while the cluster is down. Without <code>ttl</code>, <code>set</code> and
+     * <code>getAndSet</code> make the value permanent, while <code>replace</code>,
+     * <code>compareAndSet</code> and <code>compute</code> keep its expiry.
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
      * the session lives, a write takes effect exactly once, however often the client has to send it.
@@ -260,8 +269,9 @@ public class Primitives {
      *
      * <p><code>ttl</code> is a time to live in seconds, above 0. It is measured on the cluster's
      * replicated clock. A value never expires early, but may stay visible a little longer. That clock
-     * stands still while the cluster is down. Setting the value again without <code>ttl</code> makes it
-     * permanent.
+     * stands still while the cluster is down. Without <code>ttl</code>, <code>set</code> and
+     * <code>getAndSet</code> make the value permanent, while <code>replace</code>,
+     * <code>compareAndSet</code> and <code>compute</code> keep its expiry.
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
      * the session lives, a write takes effect exactly once, however often the client has to send it.
@@ -330,9 +340,9 @@ public class Primitives {
      * the queue, even if that write is a <code>take</code>. <code>configure</code> changes the capacity.
      *
      * <p><code>poll</code> and <code>take</code> remove an element and deliver it to this caller only. If
-     * the call is cancelled, the element returns to its place. **An element is lost** if the client dies,
-     * or loses its lease, after the queue has delivered the element. There is no acknowledgement, and
-     * each element is delivered at most once.
+     * the call is cancelled, the element returns to its place. Each element is delivered at most once, so
+     * **an element is lost** if its receiver dies before it has processed it. That includes the one round
+     * trip in which the client fetches the element. A <code>take</code> that only waits can lose nothing.
      *
      * <p>Other clients may offer bytes that are not a valid value. <code>poll</code> and
      * <code>take</code> remove such an element and raise <code>UnreadableException</code>, whose
@@ -366,9 +376,9 @@ public class Primitives {
      * the queue, even if that write is a <code>take</code>. <code>configure</code> changes the capacity.
      *
      * <p><code>poll</code> and <code>take</code> remove an element and deliver it to this caller only. If
-     * the call is cancelled, the element returns to its place. **An element is lost** if the client dies,
-     * or loses its lease, after the queue has delivered the element. There is no acknowledgement, and
-     * each element is delivered at most once.
+     * the call is cancelled, the element returns to its place. Each element is delivered at most once, so
+     * **an element is lost** if its receiver dies before it has processed it. That includes the one round
+     * trip in which the client fetches the element. A <code>take</code> that only waits can lose nothing.
      *
      * <p>Other clients may offer bytes that are not a valid value. <code>poll</code> and
      * <code>take</code> remove such an element and raise <code>UnreadableException</code>, whose
@@ -692,9 +702,7 @@ public class Primitives {
      * <code>read</code> sets the consistency level of a read; the default is the handle's.
      *
      * <p>A key can still get two equal values: if the one in another form is not among its oldest 100, or
-     * if both are put at once. Rewrite such a key with <code>replaceValues</code>. As a step of a
-     * transaction across groups, <code>contains</code> can miss a value that has just been put in another
-     * form, so use <code>get</code> there.
+     * if both are put at once. Rewrite such a key with <code>replaceValues</code>.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String),
      * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
@@ -733,9 +741,7 @@ public class Primitives {
      * <code>read</code> sets the consistency level of a read; the default is the handle's.
      *
      * <p>A key can still get two equal values: if the one in another form is not among its oldest 100, or
-     * if both are put at once. Rewrite such a key with <code>replaceValues</code>. As a step of a
-     * transaction across groups, <code>contains</code> can miss a value that has just been put in another
-     * form, so use <code>get</code> there.
+     * if both are put at once. Rewrite such a key with <code>replaceValues</code>.
      *
      * @param options <code>namespace</code> (String), <code>together</code> (String),
      * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
