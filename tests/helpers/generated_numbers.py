@@ -12,7 +12,7 @@ import trio
 
 import quorate
 from quorate.ops.transfer.checking import CheckedFile
-from quorate.ops.transfer.exporting import write_export
+from quorate.ops.transfer.exporting import Selection, write_export
 from quorate.ops.transfer.importing import Import
 from quorate.ops.transfer.sources import LiveSource
 from tests.helpers.waiting import GUARD_S
@@ -129,7 +129,7 @@ def assert_rising(before: Numbers, after: Numbers) -> None:
 
 async def export(client: quorate.Client, namespace: str = "") -> str:
     with redirect_stdout(io.StringIO()) as output:
-        await write_export(LiveSource(client, namespace, GUARD_S), namespace, [], "")
+        await write_export(LiveSource(client, namespace, GUARD_S), Selection(namespace))
     return output.getvalue()
 
 
