@@ -20,8 +20,8 @@ class ServedLink:
 
     def __init__(self, scope: anyio.CancelScope) -> None:
         self.close = scope.cancel
-        self.delay = 0.0
-        """How many seconds each frame is on its way to the client."""
+        self.held_until: anyio.Event | None = None
+        """If not None, no frame reaches the client before this event is set."""
         self._unsent, self._to_send = anyio.create_memory_object_stream[bytes](math.inf)
         self.finish = self._unsent.close
 
@@ -33,7 +33,9 @@ class ServedLink:
     async def run(self, stream: SocketStream) -> None:
         with self._unsent, self._to_send, suppress(anyio.BrokenResourceError, anyio.ClosedResourceError):
             async for data in self._to_send:
-                await anyio.sleep(self.delay)
+                await anyio.lowlevel.checkpoint()
+                if self.held_until is not None:
+                    await self.held_until.wait()
                 await stream.send(data)
         self.close()
 

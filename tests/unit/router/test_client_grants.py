@@ -76,16 +76,17 @@ async def test_an_element_on_its_way_to_a_client_that_closes_stays_in_the_queue(
         await other.queue("q").clear()
         near = [link for links in server.links.values() for link in links]
         async with quorate.connect(server.url) as client:
-            waiting = client.queue("q")
+            waiting, has_failed = client.queue("q"), anyio.Event()
 
             async def take() -> None:
                 with pytest.raises(quorate.QuorateError, match="the client was closed"):
                     await waiting.take()
+                has_failed.set()
 
             group.start_soon(take)
             await until(lambda: any(group.deferred for group in server.cluster.groups.values()))
             for link in (link for links in server.links.values() for link in links if link not in near):
-                link.delay = 0.1
+                link.held_until = has_failed
             await other.queue("q").offer("first")
         assert await other.queue("q").poll() == "first"
 
