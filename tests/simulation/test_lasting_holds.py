@@ -211,7 +211,7 @@ UNBINDING = [
     ("map put", lambda it: it.pop("key")),
     ("map put", lambda it: it.put("key", "plain")),
     ("map put", lambda it: it.put_many({"key": "plain"})),
-    ("map put", lambda it: it.compare_and_set("key", "value", "plain")),
+    ("map put", lambda it: it.compare_and_set("key", "value", "plain", keep_lifetime=False)),
     ("map put", lambda it: it.set_ttl("key", None)),
     ("sorted_map put", lambda it: it.pop_first()),
     ("node", lambda it: it.remove("/a")),

@@ -134,10 +134,10 @@ class ThreeNodes:
                 if other != node.id:
                     node.put("peer_up", other, _boot_id(other))
         self._leader: Final = self.nodes[NODES[0]]
-        self._leader.put("client_opened", 1, Caller("bench"))
         self._run_until(
             lambda: self._is_leader_of_all() and all(node.engine.ready for node in self.nodes.values())
         )
+        self._leader.put("client_opened", 1, Caller("bench"))
         self.sessions: Final = [self._open_session(GroupId(group)) for group in range(1, GROUPS + 1)]
 
     def _is_leader_of_all(self) -> bool:

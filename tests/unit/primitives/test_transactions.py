@@ -533,6 +533,8 @@ async def called(kind: str, name: str, *, as_step: bool) -> tuple[Any, dict[byte
         arguments = ({"a": 0},)
     elif name == "configure":
         options = {owner.SETTING: 7}
+    elif name == "retain":
+        options = {"entries": 7}
     elif name == "check" and kind in ("Map", "SortedMap", "Value"):
         arguments = () if kind == "Value" else ("a",)
         options = {"revision": (await owner.entry(*arguments)).revision}
