@@ -16,6 +16,9 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc"
+	channelz "google.golang.org/grpc/channelz/grpc_channelz_v1"
+	"google.golang.org/grpc/channelz/service"
 	"quorate"
 )
 
@@ -115,15 +118,28 @@ func goroutines() map[string][]string {
 	return states
 }
 
-// census relies on the goroutine that gRPC keeps for each stream.
+// statistics receives gRPC's channelz service, which counts the calls of each connection.
+type statistics struct{ channelz.ChannelzServer }
+
+func (s *statistics) RegisterService(_ *grpc.ServiceDesc, server any) {
+	s.ChannelzServer = server.(channelz.ChannelzServer)
+}
+
 func census() object {
-	threads, streams := object{}, 0
+	threads, streams := object{}, int64(0)
 	for creator, states := range goroutines() {
-		if strings.Contains(creator, "grpc.newClientStream") {
-			streams += len(states)
-		} else if creator != "" && creator != "main.main" {
+		if creator != "" && creator != "main.main" {
 			threads[creator] = len(states)
 		}
+	}
+	var counted statistics
+	service.RegisterChannelzServiceToServer(&counted)
+	channels, err := counted.GetTopChannels(context.Background(), &channelz.GetTopChannelsRequest{})
+	if err != nil {
+		panic(err)
+	}
+	for _, channel := range channels.Channel {
+		streams += channel.Data.CallsStarted - channel.Data.CallsSucceeded - channel.Data.CallsFailed
 	}
 	return object{"threads": threads, "pooled": object{}, "streams": streams}
 }

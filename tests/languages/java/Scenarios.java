@@ -196,7 +196,8 @@ public class Scenarios {
         var items = new HashMap<Long, byte[]>();
         for (long key = 0; key < 10; key++) items.put(key, new byte[600_000]);
         map.putMany(items);
-        assert map.getMany(numbers).keySet().equals(items.keySet());
+        assert map.getMany(numbers.subList(0, 16_384)).keySet().equals(items.keySet());
+        fails(TooLargeException.class, () -> map.getMany(numbers)); // Its parts would show several moments.
         fails(TooLargeException.class, () -> map.put(0L, new byte[3 << 20]));
         var log = client.log("log", Long.class);
         log.appendMany(numbers.subList(0, 100));
@@ -372,6 +373,7 @@ public class Scenarios {
             case "latch" -> List.of(Option.count(1));
             case "barrier" -> List.of(Option.parties(1));
             case "await", "waitFor", "receive", "sendAny" -> List.of(BRIEFLY);
+            case "retain" -> List.of(Option.entries(100));
             case "removeRange" -> List.of(Option.prefix(new byte[] {1}));
             default -> List.<Option>of();
         };
