@@ -63,7 +63,7 @@ def _inherited_takes_unmarked(patch: Patch) -> None:
     suites=("waiting-takes",),
 )
 def _element_sent_to_a_waiter(patch: Patch) -> None:
-    patch.setitem(queues._COMMANDS, queues.Op.AWAIT, queues._take)
+    patch.setattr(queues, "_COMMANDS", queues._COMMANDS | {queues.Op.AWAIT: queues._take})
 
 
 @mutation(
