@@ -101,7 +101,9 @@ class Hosts:
         words = json.loads(ran.out)["command"].split()
         flags = dict(pairwise(words))
         host.founders, host.join = (), flags["--join"].split(",")
-        host.processes, host.is_former = int(flags.get("--processes", 1)), False
+        host.processes = int(flags.get("--processes", 1))
+        # A node of this release joins only once all members run it.
+        host.is_former = any(other.is_former for other in self.all.values() if other is not host)
         await self.restart(host)
 
     async def drop(self, name: str) -> None:

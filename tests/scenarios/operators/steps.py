@@ -108,6 +108,8 @@ async def _processes(now: Moment) -> None:
     """Restarts a host with another number of processes."""
     host = now.host
     _need(1 not in host.away)
+    # A further process is a new node, which waits while another member runs the previous release.
+    _need(host.is_former or not any(other.is_former for other in now.hosts.all.values()))
     host.processes = now.hosts.random.choice(sorted({*range(1, PROCESSES_MAX + 1)} - {host.processes}))
     await now.hosts.restart(host)
 
