@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from quorate.ops.cli.app import build
+from quorate.ops.cli.exits import Failure
 from quorate.ops.cli.program import Command
 from quorate.ops.nodes.config import build_settings
 from quorate.ops.nodes.config_file import read_file
@@ -41,10 +42,23 @@ def started(words: list[str]) -> NodeConfig:
 
 def test_the_image_runs_a_node_as_its_own_user() -> None:
     [command] = re.findall(r"^CMD (\[.*\])$", CONTAINERFILE, re.MULTILINE)
-    node = started(json.loads(command))
+    node = started([*json.loads(command), "--allow-plaintext"])
     assert str(node.data).startswith("/var/lib/quorate/")
     assert node.listen[1] == 7400
     assert re.findall(r"^USER (.*)$", CONTAINERFILE, re.MULTILINE) == ["7400:7400"]
+
+
+def test_the_images_default_command_serves_no_host_without_a_login() -> None:
+    [command] = re.findall(r"^CMD (\[.*\])$", CONTAINERFILE, re.MULTILINE)
+    with pytest.raises(Failure, match=r"--tls-cert.* --allow-plaintext .* administrator"):
+        started(json.loads(command))
+
+
+def test_the_manuals_command_for_one_node_publishes_its_port_on_loopback() -> None:
+    page = (FOLDER.parents[2] / "docs/run/deploy.md").read_text().replace("\\\n", "")
+    [command] = re.findall(r"^docker run -p 127\.0\.0\.1:7400:7400 quorate (.*)$", page, re.MULTILINE)
+    node = started(shlex.split(command))
+    assert (node.advertise, node.admin) == (("127.0.0.1", 7400), ("127.0.0.1", 7600))
 
 
 def test_the_image_has_the_locked_packages_and_the_driver_for_postgres() -> None:
@@ -64,7 +78,7 @@ def test_the_health_check_asks_the_port_that_the_node_opens() -> None:
     assert "http://127.0.0.1:7600/livez" in json.loads(check)[2]
     for words in (re.findall(r"^CMD (\[.*\])$", CONTAINERFILE, re.MULTILINE), commands()):
         for line in words:
-            assert started(json.loads(line)).admin == ("127.0.0.1", 7600), shlex.join(json.loads(line))
+            assert started([*json.loads(line), "--allow-plaintext"]).admin == ("127.0.0.1", 7600), line
 
 
 def test_the_health_check_asks_the_node_and_no_proxy() -> None:
