@@ -74,9 +74,11 @@ def create_node(
     return _issue(directory, name, names, days, force=force)
 
 
-def create_client(directory: Path, name: str, days: int, *, force: bool = False) -> IssuedCertificate:
-    """Creates the certificate of a client. Raises Failure."""
-    return _issue(directory, name, (), days, force=force)
+def create_client(
+    directory: Path, name: str, days: int, *, force: bool = False, user: str = ""
+) -> IssuedCertificate:
+    """Creates the certificate of a client. It logs in as ``user``, or else as ``name``. Raises Failure."""
+    return _issue(directory, name, (), days, force=force, user=user)
 
 
 def revoke(directory: Path, name: str) -> int:
@@ -146,7 +148,7 @@ def _revoke(directory: Path, name: str) -> int:
 
 
 def _issue(
-    directory: Path, name: str, hosts: tuple[str, ...], days: int, *, force: bool
+    directory: Path, name: str, hosts: tuple[str, ...], days: int, *, force: bool, user: str = ""
 ) -> IssuedCertificate:
     """Issues a node certificate if ``hosts`` is not empty, and otherwise a client certificate."""
     if not _NAME.fullmatch(name) or name == CA:
@@ -155,10 +157,12 @@ def _issue(
             f"but not {CA!r}"
         )
     with _lock_directory(directory):
-        return _sign(directory, name, hosts, days, force=force)
+        return _sign(directory, name, hosts, days, force=force, user=user or name)
 
 
-def _sign(directory: Path, name: str, hosts: tuple[str, ...], days: int, *, force: bool) -> IssuedCertificate:
+def _sign(
+    directory: Path, name: str, hosts: tuple[str, ...], days: int, *, force: bool, user: str
+) -> IssuedCertificate:
     ca_certificate, ca_key = _load_ca(directory)
     now, ca_expiry = datetime.now(UTC).replace(microsecond=0), ca_certificate.not_valid_after_utc
     if ca_expiry <= now:
@@ -171,7 +175,7 @@ def _sign(directory: Path, name: str, hosts: tuple[str, ...], days: int, *, forc
         notice(f"{name}.crt ends with its CA, on {ca_expiry:%Y-%m-%d}")
     key = ec.generate_private_key(ec.SECP256R1())
     purposes = [ExtendedKeyUsageOID.CLIENT_AUTH, *([ExtendedKeyUsageOID.SERVER_AUTH] if hosts else [])]
-    subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
+    subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, user)])
     authority = x509.AuthorityKeyIdentifier.from_issuer_public_key(ca_key.public_key())
     builder = (
         _builder(key.public_key(), subject, ca_certificate.subject, now, end)

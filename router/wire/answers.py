@@ -196,6 +196,8 @@ class NodeCondition(TypedDict, total=False):
     """The number of namespaces whose usage counts are out of date. Only the leader of group 0 reports
     this."""
     saves_backups: bool
+    lacks_access_control: bool
+    """Whether the node has TLS, but access control is off."""
     disk: DiskSpace
     dashboard: str | None
     release: str

@@ -16,6 +16,7 @@ from quorate.shards.engine.admin.audited_requests import AuditedRequests
 from quorate.shards.engine.admin.backup_admin import BackupAdministration
 from quorate.shards.engine.admin.cluster_admin import ClusterAdministration
 from quorate.shards.engine.admin.group_admin import GroupAdministration
+from quorate.shards.engine.admin.member_checks import check_members_enforce_access
 from quorate.shards.engine.admin.observing import DashboardQueries
 from quorate.shards.engine.admin.pending_requests import PendingRequests
 from quorate.shards.engine.admin.status import Status
@@ -155,6 +156,7 @@ class Serving:
             machine_modules=context.settings.machine_modules,
             forecast=jobs.balancer.forecast,
             wall_s=process.wall_s,
+            check_members=partial(check_members_enforce_access, context, process),
         )
         observation = DashboardQueries(
             cluster=cluster,

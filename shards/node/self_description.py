@@ -30,11 +30,16 @@ class SelfDescription:
         self._usage: Final = usage
         self._dashboard: Final = _dashboard_url(config)
         self._node: MeasuredNode | None = None
+        self._peers: Peers | None = None
         self._count: Callable[[bytes, bool], Mapping[str, int]] | None = None
 
     def begin(self, node: MeasuredNode) -> None:
         """Sets the parts of the node that this object describes."""
         self._node = node
+
+    def set_peers(self, peers: Peers) -> None:
+        """Sets the source of :meth:`plaintext_nodes`."""
+        self._peers = peers
 
     def set_usage_counter(self, count: Callable[[bytes, bool], Mapping[str, int]]) -> None:
         """Makes :meth:`use_of` delegate to ``count`` from now on. This method is called once the cluster has
@@ -67,6 +72,10 @@ class SelfDescription:
         a database."""
         database = None if self._node is None else self._node.database
         return None if database is None else database.describe()
+
+    def plaintext_nodes(self) -> list[str]:
+        """Returns the names of the running nodes whose peer ports accept plain text from other hosts."""
+        return [] if self._peers is None else self._peers.plaintext_names
 
     def wall_s(self) -> float:
         """Returns the Unix time in seconds. The node's access checks use this time to decide whether a token

@@ -100,6 +100,8 @@ def _build_http_servers(parts: Parts, node: MeasuredNode) -> Iterator[tuple[Endp
             host_names(*names, config.admin[0]),
             parts.gate,
             needs_tls=admin_needs_tls(config, config.admin),
+            # With this setting the endpoint has no TLS, so Prometheus cannot show its certificate.
+            has_open_metrics=config.allows_plaintext,
             console=ClusterPoller(node, parts.address, parts.clients.connect),
         )
         yield Endpoint("--admin", config.admin), admin

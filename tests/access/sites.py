@@ -133,8 +133,6 @@ class Site(ExitStack):
         self.root = self.enter_context(quorate.blocking.connect(self.url("root"), session_timeout=GUARD_S))
         for namespace in (SHOP, FULL, BUSY):
             self.admin("role-set", MEMBER, "write", namespace, "", "", True)
-        self.admin("user-set", "root", ["admin"])
-        self.admin("access-switch", True)
         # Nodes count quotas every ten seconds, so these are used up at the start.
         for namespace in (FULL, BUSY):
             self.root.map(FILLER, namespace=namespace).put(KEY, 1)
@@ -248,13 +246,15 @@ class Pair(Site):
 
 
 class Restarted(Pair):
-    """A third node, ``restarted``, was down while the users were made. It reaches ``home`` and its data, but
+    """A third node, ``restarted``, was down while the roles were made. It reaches ``home`` and its data, but
     group 0 has no leader, since ``away`` is down now."""
 
-    is_on = True
+    def prepare(self):
+        """Changes the cluster before the third node joins."""
 
     def launch(self):
         super().launch()
+        self.prepare()
         self.restarted = Node("n3", self.folder)
         self._start_third().wait_until_ready()
         self.restarted.process.end()
@@ -267,7 +267,6 @@ class Restarted(Pair):
 
     def start(self):
         super().start()
-        self.admin("access-switch", self.is_on)
         self.nodes = [self.home, self.away]
         self.root = self.enter_context(quorate.blocking.connect(self.url("root"), session_timeout=GUARD_S))
         self.root.status()
@@ -277,9 +276,12 @@ class Restarted(Pair):
 
 
 class RestartedOpen(Restarted):
-    """The same, with access control off."""
+    """The same, without access control and users."""
 
-    is_on = False
+    def prepare(self):
+        with quorate.blocking.connect(self.url("root"), session_timeout=GUARD_S) as self.root:
+            self.admin("access-switch", False)
+            self.admin("user-remove", "root")
 
 
 class Standby(Site):

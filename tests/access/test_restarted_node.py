@@ -1,4 +1,4 @@
-"""A node that was away while the first users were made does not take the cluster for an open one."""
+"""A node that was away while rights changed serves no client until it knows them."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def way_of_guest(column, site):
 
 
 @rule("missed-users")
-def test_a_node_that_missed_access_on_serves_no_client_before_its_first_news(cell, sites):
+def test_a_node_that_missed_a_change_of_rights_serves_no_client_before_its_first_news(cell, sites):
     with way_of_guest(cell.column, sites.get(Restarted)) as way:
         way.store(b"before")
         with pytest.raises(Refused) as caught:

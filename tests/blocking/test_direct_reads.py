@@ -232,14 +232,14 @@ def test_a_revoked_token_reads_no_more(tmp_path) -> None:
 def test_reads_use_the_sessions_certificate(tmp_path) -> None:
     certs = tmp_path / "certs"
     create_ca(certs, 1)
-    create_client(certs, "alice", 1)
+    create_client(certs, "root", 1)
     with a_cluster(tmp_path, groups=2) as cluster:
         for name in NAMES:
             create_node(certs, name, (), 1)
             files = [f"--tls-cert={certs}/{name}.crt", f"--tls-key={certs}/{name}.key"]
             cluster.start(name, more=[*files, f"--tls-ca={certs}/ca.crt"])
         cluster.wait_until_ready(*NAMES)
-        tls = quorate.Tls(certs / "ca.crt", certs / "alice.crt", certs / "alice.key")
+        tls = quorate.Tls(certs / "ca.crt", certs / "root.crt", certs / "root.key")
         with quorate.blocking.connect(cluster.url(), tls=tls) as client:
             value = warm(client, "v")
             value.set(b"x" * 100_000)

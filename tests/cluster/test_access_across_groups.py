@@ -38,9 +38,6 @@ def site(tmp_path_factory):
     )
     with quorate.blocking.Replica(config) as replica:
         replica.ready(timeout=GUARD_S)
-        with quorate.blocking.connect(f"quorate://{address}", tls=tls("root")) as root:
-            root.admin("user-set", "root", ["admin"])
-            root.admin("access-switch", True)
         yield SimpleNamespace(url=f"quorate://{address}", folder=folder, tls=tls, log=log)
 
 

@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 
 from quorate.bench.harness.nodes.process import NodeProcess
-from quorate.testing import cluster
 from tests.helpers.devprocess import Run, free_port, quorate
 from tests.helpers.waiting import wait_until
 
@@ -133,14 +132,3 @@ def test_who_switches_it_on_is_told_that_scheduled_backups_need_a_token(tmp_path
         assert "set QUORATE_TOKEN_FILE" in run("access", "on", "--token-file", str(token))
     finally:
         node.end()
-
-
-@pytest.mark.long("scenarios")
-def test_switching_it_on_names_a_node_that_stays_open(tmp_path: Path) -> None:
-    token = str(tmp_path / "token")
-    with cluster(3) as nodes:
-        nodes.nodes[2].stop().wait()
-        assert quorate("user", "set", "root", "admin", url=nodes.url).returncode == 0
-        assert quorate("token", "create", "root", "--file", token, url=nodes.url).returncode == 0
-        done = quorate("access", "on", "--token-file", token, url=nodes.url)
-    assert done.returncode == 0 and "not connected: n3;" in done.stderr

@@ -53,14 +53,14 @@ def secured(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Secured]:
     tokens = tmp_path_factory.mktemp("tokens")
     with Dev("--tls", groups=2) as dev:
         url = dev.wait_for(r"ready: (\S+)")[1]
-        commands = ["user set root admin", f"token create root --file {tokens}/root"]
+        commands = [f"token create root --file {tokens}/root"]
         for right in ("admin", "write"):
             commands += [
                 f"role set may-{right} {right} --namespace shop --prefix bench-",
                 f"user set {right}-user may-{right}",
                 f"token create {right}-user --file {tokens}/{right}",
             ]
-        for command in [*commands, f"access on --token-file {tokens}/root"]:
+        for command in commands:
             done = quorate(*command.split(), url=url)
             assert done.returncode == 0, done.stderr
         place, _, files = url.partition("?")

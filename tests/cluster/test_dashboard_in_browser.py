@@ -194,7 +194,7 @@ def test_a_page_shows_answers_that_take_longer_than_its_pause_between_questions(
 def test_a_user_signs_in_with_a_token_over_https(window: Browser, tmp_path: Path) -> None:
     certs = tmp_path / "certs"
     create_ca(certs, 1)
-    for user in ("alice", "guest"):
+    for user in ("root", "guest"):
         create_client(certs, user, 1)
     with a_cluster(tmp_path, groups=1) as nodes:
         for at, name in enumerate(NAMES):
@@ -211,14 +211,8 @@ def test_a_user_signs_in_with_a_token_over_https(window: Browser, tmp_path: Path
             )
         nodes.wait_until_ready(*NAMES)
         url = nodes.url().replace("quorate:", "quorates:")
-        url += f"?ca={certs}/ca.crt&cert={certs}/alice.crt&key={certs}/alice.key"
-        for command in (
-            "user set alice admin",
-            "access on",
-            "role set looks read",
-            "user set bob looks",
-            "token create bob",
-        ):
+        url += f"?ca={certs}/ca.crt&cert={certs}/root.crt&key={certs}/root.key"
+        for command in ("role set looks read", "user set bob looks", "token create bob"):
             done = quorate_command(*command.split(), url=url)
             assert done.returncode == 0, done.stderr
         token = done.stdout.strip()

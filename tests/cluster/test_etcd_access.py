@@ -62,10 +62,8 @@ class Secured:
         for command in (
             "role set team write --type etcd",
             "role set viewers read --type etcd",
-            "user set root admin",
             "user set writer team",
             "user set reader viewers",
-            "access on",
         ):
             self.run(command)
 

@@ -11,7 +11,7 @@ import json
 import re
 import tomllib
 from pathlib import Path
-from urllib.request import ProxyHandler, build_opener
+from urllib.request import ProxyHandler, Request, build_opener
 
 import pytest
 import yaml
@@ -28,7 +28,8 @@ PAGE = (
     (ROOT / "docs" / "run" / "cluster.md")
     .read_text(encoding="utf-8")
     .replace("10.0.0.", "127.83.0.")
-    .replace("https://", "http://")  # On loopback, the admin endpoint serves plain HTTP.
+    .replace("https://", "http://")  # On loopback, the admin endpoint serves plain HTTP,
+    .replace("$ curl ", '$ curl -H "Authorization: Bearer $(quorate token create prometheus)" ')  # so log in.
 )
 """On loopback addresses of its own, since the page names its ports."""
 STEP = re.compile(
@@ -76,8 +77,12 @@ def test_the_page_leads_to_a_cluster_with_users_zones_backups_and_metrics(tmp_pa
             tomllib.loads((tmp_path / name / "etc/quorate.toml").read_text("utf-8")) for name in NODES
         ]
         assert targets == [one["admin"] for one in settings]
+        login = {
+            "authorization": f"Bearer {shell.run('quorate token create prometheus 2>/dev/null').strip()}"
+        }
         for target in targets:
-            with build_opener(ProxyHandler({})).open(f"http://{target}/metrics", timeout=GUARD_S) as metrics:
+            request = Request(f"http://{target}/metrics", headers=login)
+            with build_opener(ProxyHandler({})).open(request, timeout=GUARD_S) as metrics:
                 assert b"\nquorate_ready " in metrics.read()
     finally:
         shell.end()

@@ -184,7 +184,7 @@ def test_debians_prometheus_scrapes_the_nodes_and_evaluates_the_alerts(tmp_path:
         return sorted(rule["name"] for rule in rules if rule["health"] == "ok")
 
     try:
-        shell.run("quorate cert ca; quorate cert client prometheus")
+        shell.run("quorate cert ca; quorate cert client root; quorate cert client prometheus")
         shell.run("for i in 1 2 3; do quorate cert node n$i --host 10.0.0.$i; done")
         shell.run("exec unshare --mount --net bash -s")
         assert shell.run(ISOLATED) == "isolated\n"
@@ -193,6 +193,8 @@ def test_debians_prometheus_scrapes_the_nodes_and_evaluates_the_alerts(tmp_path:
             hosts.prepare(name)
             hosts.start(name)
 
+        url = "quorates://10.0.0.1?ca=certs/ca.crt&cert=certs/root.crt&key=certs/root.key"
+        shell.run(f"until quorate user set prometheus monitor --url '{url}'; do sleep 1; done")
         shutil.copy(RULES, tmp_path / "certs")
         shell.run(RESTART)
         commands = block("docs/run/cluster.md", "on the host of Prometheus")

@@ -52,7 +52,7 @@ class Served:
             admin = f"0.0.0.0:{self.ports['admin']}"  # At an address of this computer alone, it has no TLS.
             flags += ["--tls-cert", str(own), "--tls-key", str(own.with_suffix(".key")), "--tls-ca", str(ca)]
             flags.append("--allow-token-only")
-            self.tls = quorate.Tls(ca, certificates / "alice.crt", certificates / "alice.key")
+            self.tls = quorate.Tls(ca, certificates / "root.crt", certificates / "root.key")
         self.process: Final = NodeProcess(
             [*flags, "--groups", "1", "--admin", admin, "--health", health], directory.with_suffix(".err")
         )
@@ -66,7 +66,7 @@ class Served:
         for port, path in (("health", "livez"), ("admin", "metrics")):
             context = None
             if port == "admin" and self.certificates is not None:
-                context = client(self.certificates, "alice")
+                context = client(self.certificates, "root")
             scheme = "http" if context is None else "https"
             asked = f"{scheme}://{HOST}:{self.ports[port]}/{path}"
             with urlopen(asked, timeout=GUARD_S, context=context) as answer:
@@ -80,7 +80,7 @@ def nodes(directory: Path) -> Iterator[list[Served]]:
     certificates = directory / "certs"
     create_ca(certificates, 2)
     create_node(certificates, NODE, (), 2)
-    for name in ("alice", "bob"):
+    for name in ("root", "bob"):
         create_client(certificates, name, 2)
     with ExitStack() as stack:
         found = []
@@ -103,7 +103,7 @@ def talk(node: Served, port: str, seed: str) -> None:
         certificates = node.certificates
         if certificates is not None and random.randrange(5):
             context = signed(certificates, random) if random.randrange(2) else None
-            context = context or client(certificates, random.choice(("", "alice", "bob", NODE)))
+            context = context or client(certificates, random.choice(("", "root", "bob", NODE)))
             converse(stream, context, messages, random)
         else:
             for message in messages:

@@ -777,7 +777,7 @@ def test_a_failover_to_the_next_url_keeps_its_hosts_and_its_query() -> None:
 def test_a_url_for_tls_names_the_certificates(tmp_path: Path) -> None:
     create_ca(tmp_path, 1)
     create_node(tmp_path, "n1", (), 1)
-    create_client(tmp_path, "alice", 1)
+    create_client(tmp_path, "root", 1)
     port = free_port(1)
     config = quorate.ReplicaConfig(
         name="n1",
@@ -786,7 +786,7 @@ def test_a_url_for_tls_names_the_certificates(tmp_path: Path) -> None:
         groups=1,
         tls=quorate.Tls(tmp_path / "ca.crt", tmp_path / "n1.crt", tmp_path / "n1.key"),
     )
-    files = f"ca={tmp_path}/ca.crt&cert={tmp_path}/alice.crt&key={tmp_path}/alice.key"
+    files = f"ca={tmp_path}/ca.crt&cert={tmp_path}/root.crt&key={tmp_path}/root.key"
     with quorate.blocking.Replica(config) as replica:
         replica.ready(timeout=GUARD_S)
         connection = Connection(f"quorates://127.0.0.1:{port}/shop?{files}", connect_timeout=GUARD_S)

@@ -210,9 +210,9 @@ def test_a_bad_time_to_live_is_named(make_app: MakeApp) -> None:
 def test_a_url_may_name_certificates(tmp_path: Path) -> None:
     issuing.create_ca(tmp_path, 1)
     issuing.create_node(tmp_path, "node", (), 1)
-    issuing.create_client(tmp_path, "shop", 1)
+    issuing.create_client(tmp_path, "root", 1)
     ca, port = tmp_path / "ca.crt", free_port(1)
-    url = f"quorates://127.0.0.1:{port}/shop?ca={ca}&cert={tmp_path}/shop.crt&key={tmp_path}/shop.key"
+    url = f"quorates://127.0.0.1:{port}/shop?ca={ca}&cert={tmp_path}/root.crt&key={tmp_path}/root.key"
     config = ReplicaConfig(
         name="node",
         data=tmp_path / "node",

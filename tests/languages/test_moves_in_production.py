@@ -56,12 +56,10 @@ class Secured:
         url = self.cluster.url.replace("quorate", "quorates") + tls
         self.grpc_url = f"{self.cluster.grpc_url.replace('quorate', 'quorates')}{tls}&token_file={self.token}"
         self.flags = f"--url {url}"
-        self.administer("user set root admin")
         self.administer(f"token create root --file {root}")
         self.flags += f" --token-file {root}"
         for line in ("role set own write", "user set bob own", f"token create bob --file {self.token}"):
             self.administer(line)
-        self.administer("access on")
         self.python = stack.enter_context(blocking.connect(url, token=root))
 
     def administer(self, line):

@@ -13,6 +13,7 @@ from quorate.ops.cli.app import run
 from quorate.ops.cli.exits import Failure
 from quorate.ops.nodes.config import build_settings
 from quorate.ops.nodes.dev import create_certificates
+from quorate.ops.nodes.issuing import create_client
 from quorate.ops.nodes.options import Options
 from quorate.ops.testing.cluster import Cluster
 from tests.helpers.waiting import GUARD_S
@@ -50,6 +51,7 @@ def test_a_node_that_stops_releases_nothing_and_one_without_a_majority_sends_pro
 @pytest.mark.long("languages")
 def test_callers_have_only_their_own_rights_at_nodes_with_and_without_a_replica(tmp_path):
     files = create_certificates(tmp_path, ["n1", "n2"])
+    create_client(files.ca.parent, "guest", 1)
     (cert,), (key,) = tmp_path.rglob("n1.crt"), tmp_path.rglob("n1.key")
     cluster = Cluster(2, {"groups": 1, "replicas": 1, "tls-ca": str(files.ca)}, None, grpc=True)
     start, token = quorate.testing.Node.start, tmp_path / "token"
@@ -65,7 +67,7 @@ def test_callers_have_only_their_own_rights_at_nodes_with_and_without_a_replica(
 
     def connect(node, secret):
         context = ssl.create_default_context(cafile=files.ca)
-        context.load_cert_chain(files.cert, files.key)
+        context.load_cert_chain(files.cert.with_stem("guest"), files.key.with_stem("guest"))
         plain = socket.create_connection(node.grpc_address.split(":"), GUARD_S)
         return stack.enter_context(Api(context.wrap_socket(plain, server_hostname="127.0.0.1"), secret))
 
@@ -73,12 +75,10 @@ def test_callers_have_only_their_own_rights_at_nodes_with_and_without_a_replica(
         patch.setattr(quorate.testing.Node, "start", start_secured)
         stack.enter_context(cluster)
         for line in (
-            "user set root admin",
             f"token create root --file {token}.root",
             "role set own write --prefix n",
             "user set bob own",
             f"token create bob --file {token}",
-            f"access on --token-file {token}.root",
         ):
             administer(line)
         secret = token.read_text().strip()

@@ -34,6 +34,22 @@ def test_clients_of_etcd_and_grpc_find_their_data_at_the_process_that_takes_over
         assert api.call("Map.Get", "users", key=b"ak") == b"\x01"
 
 
+def test_a_new_cluster_with_tls_serves_only_its_users_also_after_a_takeover(cluster, tmp_path):
+    def code(name):
+        own = f"ca={tmp_path}/ca.crt&cert={tmp_path / name}.crt&key={tmp_path / name}.key"
+        return app.run(["counter", "add", "c", "--url", f"{cluster.url.replace(':', 's:', 1)}?{own}"])
+
+    for line in ("ca", "node app", "client root", "client stranger"):
+        assert app.run(["cert", *line.split(), "--dir", str(tmp_path)]) == 0
+    files = {"ca": "ca.crt", "cert": "app.crt", "key": "app.key"}
+    for number in range(2):
+        cluster.start(number, *(f"--tls-{kind}={tmp_path / file}" for kind, file in files.items()))
+    assert (code("stranger"), code("root")) == (7, 0)
+    cluster.end(0)
+    wait_until(lambda: code("root") == 0)
+    assert code("stranger") == 7
+
+
 def test_users_and_new_groups_outlast_a_takeover_and_a_cold_start(cluster, tmp_path, monkeypatch):
     token = str(tmp_path / "root.token")
     cluster.start(0)

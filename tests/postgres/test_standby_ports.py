@@ -181,7 +181,7 @@ def test_with_tls_a_standby_passes_on_only_those_who_can_trust_the_active_proces
         assert not listens(own)
         return
     wait_until(lambda: listens(own))
-    with quorate.blocking.connect(f"quorates://{own}", tls=quorate.Tls(*issue("client", "alice"))) as client:
+    with quorate.blocking.connect(f"quorates://{own}", tls=quorate.Tls(*issue("client", "root"))) as client:
         assert client.status()["database"]["name"] == "p0"
 
 

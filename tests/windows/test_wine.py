@@ -38,12 +38,12 @@ class Site:
         self.cluster.wait_until_ready(*names)
 
     def client(self):
-        tls = quorate.Tls(*(self._certs / name for name in ("ca.crt", "shop.crt", "shop.key")))
+        tls = quorate.Tls(*(self._certs / name for name in ("ca.crt", "root.crt", "root.key")))
         return quorate.blocking.connect(self.cluster.url(), tls=tls)
 
     @contextmanager
     def python(self, *arguments):
-        files = {"CA": "ca.crt", "CERT": "shop.crt", "KEY": "shop.key"}
+        files = {"CA": "ca.crt", "CERT": "root.crt", "KEY": "root.key"}
         env = {
             f"QUORATE_TLS_{what}": f"Z:{self._certs / file}".replace("/", "\\")
             for what, file in files.items()
@@ -70,7 +70,7 @@ def site(tmp_path_factory):
     allow(4)
     folder = tmp_path_factory.mktemp("windows")
     create_ca(certs := folder / "certs", 1)
-    create_client(certs, "shop", 1)
+    create_client(certs, "root", 1)
     for name in NAMES:
         create_node(certs, name, (), 1)
     with windows_python(folder) as (python, env), a_cluster(folder, groups=2) as cluster:

@@ -5,7 +5,7 @@ These commands need no cluster. See [Encrypt connections](docs/run/security.md#e
 ```sh
 quorate cert ca
 quorate cert node n1 --host 10.0.0.1 --host n1.example.org
-quorate cert client alice
+quorate cert client root
 ```
 
 Each of these writes a `.crt` and a `.key` file, and prints the files, the hosts and the expiry date. Only you
@@ -115,7 +115,7 @@ def client(
     Parameters
     ----------
     name
-        The person or program that uses it.
+        The user that it logs in as. A new cluster with TLS has only the administrator root.
     directory
         Directory with the CA, and for NAME.crt and NAME.key.
     days

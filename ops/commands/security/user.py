@@ -78,7 +78,8 @@ async def set_(name: UserName, /, *role: RoleName, common: CommonOptions = DEFAU
     name
         The user's name.
     role
-        The user's roles; see `quorate role`. The role admin always exists, and permits everything.
+        The user's roles; see `quorate role`. The role admin always exists, and permits everything. The role
+        monitor needs no `role set` either, and permits only reading /metrics.
     """
     expected_answer = {"name": name, "roles": list(dict.fromkeys(role))}
     user = await run_access_change(

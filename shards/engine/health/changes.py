@@ -80,6 +80,14 @@ def find_settings_problems(settings: Settings, member_noun: str) -> list[Reason]
                 f"After that, {member_noun} cannot be downgraded.",
             )
         )
+    if settings.get("lacks_access_control"):
+        findings.append(
+            Reason(
+                "info",
+                "The cluster has TLS, but access control is off, so every client may do everything.",
+                "Create users, and run `quorate access on`: see docs/run/security.md#turn-access-control-on.",
+            )
+        )
     backup = settings.get("backup")
     if backup and backup["error"] is not None:
         saved_at = backup["saved"]

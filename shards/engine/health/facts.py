@@ -63,6 +63,8 @@ class Settings(TypedDict, total=False):
     backup: Backup | None
     full: dict[str, list[str]]
     stale_counts: int
+    lacks_access_control: bool
+    """Whether the cluster has TLS, but access control is off."""
     unused_level: int | None
     """A feature level that all nodes support, but that the cluster does not use yet."""
 

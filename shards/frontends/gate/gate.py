@@ -178,7 +178,9 @@ class Gate:
             return False
         # A cluster without users has no revocations that this node could have missed. So serve the caller,
         # which lets an operator inspect a node that has no leader.
-        return needs_news and bool(access.users) and peer_identity != LOCAL_CALLER
+        # Neither do the rights of a node's certificate depend on the users.
+        is_node = peer_identity == LOCAL_CALLER or (peer_identity.is_trusted and not token)
+        return needs_news and bool(access.users) and not is_node
 
     def _authenticate(self, peer_identity: Caller, token_text: str, needs_news: bool) -> Caller | Denial:
         access, caller = self.access(), peer_identity

@@ -228,9 +228,15 @@ def diagnose_node(node: MeasuredNode, dashboard: str | None) -> NodeCondition:
         "full": full,
         "stale_counts": count_stale(node.engine.quota_use),
         "saves_backups": node.cluster.saves_backups,
+        "lacks_access_control": _lacks_access_control(node),
         "disk": node.measure_disk(),
         "dashboard": dashboard,
         "release": VERSION,
         "connections": node.clients.door.connections,
         "connections_max": node.clients.door.limits.all,
     }
+
+
+def _lacks_access_control(node: MeasuredNode) -> bool:
+    state = node.engine.cluster
+    return node.clients.door.gate.credentials is not None and state is not None and not state.access.is_on

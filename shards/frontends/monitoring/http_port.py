@@ -25,6 +25,7 @@ from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response
 from starlette.routing import Route
 
+from quorate.primitives.levels import LEVEL_OF_SECURE_DEFAULTS
 from quorate.primitives.runtime.tls_objects import ssl_object_of
 from quorate.router.addresses import parse_ip_address
 from quorate.router.links.network import host_of
@@ -37,7 +38,7 @@ from quorate.shards.frontends.gate.door import Door, Visit
 from quorate.shards.frontends.gate.gate import Denied, Gate
 from quorate.shards.frontends.monitoring.dashboard.console import ClusterPoller
 from quorate.shards.frontends.monitoring.dashboard.pages import Pages
-from quorate.shards.frontends.monitoring.dashboard.permission import VISIT_KEY
+from quorate.shards.frontends.monitoring.dashboard.permission import VISIT_KEY, find_metrics_refusal
 from quorate.shards.frontends.monitoring.health import (
     format_checks,
     format_standby_page,
@@ -81,6 +82,7 @@ class HttpPort:
         gate: Gate | None = None,
         *,
         needs_tls: bool = False,
+        has_open_metrics: bool = False,
         only_health: bool = False,
         console: ClusterPoller | None = None,
         standby: DatabaseStatus | None = None,
@@ -92,6 +94,7 @@ class HttpPort:
         make a browser send requests here (DNS rebinding). Numeric addresses always work.
 
         With ``needs_tls`` the port serves HTTPS with the gate's credentials, to clients with a certificate.
+        With ``has_open_metrics`` it serves the metrics to all its clients, even under access control.
         With ``only_health`` it has only the two health checks. With a ``console`` it serves the dashboard.
         A standby process passes ``standby`` and ``certificates`` instead of ``node``. The port then serves
         metrics, and a page at ``/`` that says what the process is waiting for. If ``conditions`` is given,
@@ -100,6 +103,7 @@ class HttpPort:
         self._certificates: Final = certificates or CertificateState()
         self._conditions: Final = conditions
         self._node: Final = node
+        self._has_open_metrics: Final = has_open_metrics
         name = "the port for health checks" if only_health else "the admin endpoint"
         self._door: Final = Door(gate or Gate(), name, ClientLimits(CONNECTIONS_MAX))
         self._credentials: Final = self._door.gate.credentials if needs_tls else None
@@ -227,6 +231,12 @@ class HttpPort:
 
     async def _serve_metrics(self, surveys: NodeSurveys, request: Request) -> Response:
         assert self._node is not None
+        state = self._node.engine.cluster
+        is_guarded = state is not None and state.access.is_on and state.level >= LEVEL_OF_SECURE_DEFAULTS
+        if is_guarded and not self._has_open_metrics:
+            refusal = await find_metrics_refusal(self._door.gate, request)
+            if refusal:
+                return _text_response(f"{refusal}\n", 403)
         # Only the node that leads the cluster reports the cluster's health, since that requires asking all
         # other nodes.
         console = self._console if self._node.cluster.leads_cluster else None

@@ -116,6 +116,10 @@ class Process(Protocol):
         to be read again. The list is up to date once a linearizable read that began after this call has
         ended."""
 
+    def plaintext_nodes(self) -> list[str]:
+        """Returns the names of the nodes whose peer ports accept plain text from other hosts, among this node
+        and its connected peers."""
+
     def wall_s(self) -> float:
         """Returns the Unix time in seconds by the host's clock. Use it only to decide whether a token has
         expired."""
@@ -166,6 +170,10 @@ class NoProcess:
     def refresh_database(self) -> None:
         """Does nothing, because there is no PostgreSQL database whose list of processes could be read
         again."""
+
+    def plaintext_nodes(self) -> list[str]:
+        """Returns no names, because there is no port."""
+        return []
 
     def wall_s(self) -> float:
         """Returns 0 as the time of day, so that no token ever expires."""

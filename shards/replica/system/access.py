@@ -36,6 +36,10 @@ RIGHT_NAMES: Final = {Right.READ: "read", Right.WRITE: "write", Right.ADMIN: "ad
 ANY_TYPE: Final = 0
 ADMIN_ROLE: Final = "admin"
 """The role that always exists, and permits everything."""
+MONITOR_ROLE: Final = "monitor"
+"""The role that permits reading ``/metrics``. It is created, without any grant, when a user first gets it."""
+ROOT_USER: Final = "root"
+"""The administrator of a cluster that starts with access control on."""
 
 
 class Grant(NamedTuple):
@@ -147,9 +151,14 @@ class Access(NamedTuple):
         """Whether the user may operate the cluster."""
         return cluster_wide_right(self.grants_of(user) or ()) == Right.ADMIN
 
+    def may_monitor(self, user: str) -> bool:
+        """Whether the user may read the metrics, which name the queues of all namespaces."""
+        reads_all = cluster_wide_right(self.grants_of(user) or ()) >= Right.READ
+        return reads_all or MONITOR_ROLE in self.users.get(user, ())
+
 
 NO_ACCESS: Final = Access(False, {}, {}, {})
-"""The state of a new cluster: access control is off, and there are no users, roles or tokens."""
+"""The state of a new cluster without TLS: access control is off, and there are no users, roles or tokens."""
 
 
 def digest_of(access: Access) -> bytes:

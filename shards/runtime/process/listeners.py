@@ -108,6 +108,19 @@ def reachable_address(config: NodeConfig, address: Address) -> str:
 
 def admin_needs_tls(config: NodeConfig, admin: Address) -> bool:
     """Whether the admin endpoint serves HTTPS. It never does on a loopback address."""
-    ip = parse_ip_address(admin[0])
-    is_local = admin[0] == "localhost" if ip is None else ip.is_loopback
-    return config.tls is not None and not is_local and not config.allows_plaintext
+    return requires_tls(config) and not _is_loopback(admin)
+
+
+def requires_tls(config: NodeConfig) -> bool:
+    """Whether the node refuses clients and peers that do not use TLS."""
+    return config.tls is not None and not config.allows_plaintext
+
+
+def admits_any_host(config: NodeConfig) -> bool:
+    """Whether another host can join the cluster through this node without a certificate."""
+    return config.allows_plaintext and config.peer is not None and not _is_loopback(config.peer)
+
+
+def _is_loopback(address: Address) -> bool:
+    ip = parse_ip_address(address[0])
+    return address[0] == "localhost" if ip is None else ip.is_loopback

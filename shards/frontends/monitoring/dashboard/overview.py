@@ -227,6 +227,7 @@ def _collect_settings(answers: Collection[NodeObservation]) -> Settings:
         "backup": latest["status"].get("backup") if is_scheduled else None,
         "full": latest.get("full", {}),
         "stale_counts": max(answer.get("stale_counts", 0) for answer in answers),
+        "lacks_access_control": latest.get("lacks_access_control", False),
     }
 
 

@@ -34,7 +34,7 @@ def configs(folder: Path, count: int, *, uses_tls: bool) -> list[NodeConfig]:
     cluster = {f"n{at + 1}": (HOST, port + 100 + at) for at in range(count)}
     if uses_tls:
         create_ca(folder, 1)
-        create_client(folder, "alice", 1)
+        create_client(folder, "root", 1)
         for name in cluster:
             create_node(folder, name, (), 1)
     return [
@@ -104,7 +104,7 @@ async def steps_of_a_stop(folder: Path, patch: pytest.MonkeyPatch, *, nodes: int
             async with trio.open_nursery() as nursery:
                 node = await nursery.start(run_node, first)
                 await node.ready.wait()
-                tls = files(folder, "alice") if uses_tls else None
+                tls = files(folder, "root") if uses_tls else None
                 for _ in range(5):
                     clients.append(await stack.enter_async_context(greeted(first, tls)))
                 stopping.setattr(trio, "sleep", noted_sleep)

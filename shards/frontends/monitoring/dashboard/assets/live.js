@@ -126,12 +126,14 @@ export async function ask(question, parameters = {}) {
 }
 
 export async function change(what, parameters) {
-  return await answer(fetch(`/api/${what}`, {
+  const request = fetch(`/api/${what}`, {
     method: "POST", headers: { "content-type": "application/json", ...credentials() }, body: JSON.stringify(parameters),
-  }));
+  });
+  // A change may need a token although viewing does not, so show the form that takes one.
+  return await answer(request, (why) => refuse(401, why));
 }
 
-async function answer(request) {
+async function answer(request, onUnauthorized = () => {}) {
   let response;
   try {
     response = await request;
@@ -139,6 +141,7 @@ async function answer(request) {
     throw new Error("This node does not answer.");
   }
   const found = await response.json();
+  if (response.status === 401) onUnauthorized(found.error);
   if (!response.ok) throw new Error(found.error);
   return found;
 }

@@ -207,6 +207,7 @@ def test_tokens_count_only_where_they_replace_a_certificate_if_access_control_is
     files = quorate.Tls(tmp_path / "ca.crt", tmp_path / "n1.crt", tmp_path / "n1.key")
     tls = ssl.create_default_context(cafile=str(tmp_path / "ca.crt"))
     with running(tmp_path, tls=files, allow_token_only=True) as node:
+        node.admin("access-switch", False)
         with node.client(node.add_user("root", "admin"), tls=tls) as client:
             client.ask("Put", key=b"a", value=b"1")
         with node.client("wrong", tls=tls) as client, pytest.raises(Refused, match="invalid auth token"):

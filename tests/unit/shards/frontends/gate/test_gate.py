@@ -123,6 +123,13 @@ async def test_without_news_a_node_serves_only_until_a_peer_may_have_access_cont
     assert await gate.decide(HERE, "") == NO_NEWS
 
 
+async def test_without_news_a_node_that_knows_users_serves_only_a_nodes_certificate(autojump_clock):
+    text, token = new_token("alice")
+    gate, node = gate_of(token, news=gate_without_news()._news), HERE._replace(user="n1", is_trusted=True)
+    assert await gate.decide(node, "") == node
+    assert await gate.decide(node, text) == await gate.decide(HERE._replace(user="alice"), "") == NO_NEWS
+
+
 async def test_a_node_serves_no_client_before_it_has_the_clusters_state(autojump_clock):
     gate = gate_without_news(timing=None)
     with trio.move_on_after(START_S + CHECK_S):

@@ -20,6 +20,7 @@ from quorate.router.links.link import LinkLost, SocketLink
 from quorate.router.links.network import SYSTEM, open_stream
 from quorate.router.links.tlslink import dial_secured
 from quorate.router.tls.certificates import Credentials
+from tests.helpers.certificates import turn_access_off
 from tests.helpers.devprocess import free_port
 from tests.helpers.loops import both_loops
 from tests.helpers.waiting import GUARD_S
@@ -69,7 +70,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
         tls=quorate.Tls(folder / "ca.crt", folder / "n1.crt", folder / "n1.key"),
     )
     with quorate.blocking.Replica(config) as replica:
-        replica.ready(timeout=GUARD_S)
+        turn_access_off(replica)
         yield made
 
 

@@ -22,6 +22,7 @@ from quorate.ops.nodes.new_tokens import new_token
 from quorate.router.wire.connection import encode_hello
 from quorate.shards.engine.admin.status import ADDRESSES_SHOWN_MAX
 from tests.helpers.audit_log import request_lines
+from tests.helpers.certificates import turn_access_off
 from tests.helpers.devprocess import free_port
 from tests.helpers.waiting import GUARD_S, wait_until
 
@@ -80,8 +81,10 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
         tls=quorate.Tls(certs / "ca.crt", certs / "n1.crt", certs / "n1.key"),
     )
     with quorate.blocking.Replica(config) as replica:
-        replica.ready(timeout=GUARD_S)
-        yield Node(f"127.0.0.1:{port}", certs, log, f"127.0.0.1:{port + 100}")
+        turn_access_off(replica)
+        node = Node(f"127.0.0.1:{port}", certs, log, f"127.0.0.1:{port + 100}")
+        assert node.run("user", "remove", "root") == 0  # The tests choose the administrators.
+        yield node
 
 
 def test_the_log_tells_who_changed_what_and_with_which_outcome(

@@ -18,6 +18,7 @@ from quorate.router.links.network import SYSTEM, open_stream
 from quorate.router.links.tlslink import dial_secured
 from quorate.router.tls.certificates import CertificateError, Credentials
 from quorate.router.tls.x509 import Certificate
+from tests.helpers.certificates import turn_access_off
 from tests.helpers.devprocess import free_port
 from tests.helpers.waiting import GUARD_S
 
@@ -46,7 +47,7 @@ def configured(certs: Path, address: str) -> quorate.ReplicaConfig:
 def test_a_running_node_cuts_off_and_refuses_a_revoked_client(certs: Path, damaged: str) -> None:
     address = f"127.0.0.1:{free_port(1)}"
     with quorate.blocking.Replica(configured(certs, address)) as replica:
-        replica.ready(timeout=GUARD_S)
+        turn_access_off(replica)
         connect = partial(quorate.blocking.connect, f"quorate://{address}", session_timeout=10 * GUARD_S)
         with connect(tls=files(certs, "bob")) as bob, connect(tls=files(certs, "alice")) as alice:
             bob.map("m").put("x", 1)
@@ -69,7 +70,7 @@ def test_a_running_node_cuts_off_and_refuses_a_revoked_client(certs: Path, damag
 def test_a_client_whose_files_have_a_new_certificate_outlives_the_old_one(certs: Path) -> None:
     address = f"127.0.0.1:{free_port(1)}"
     with quorate.blocking.Replica(configured(certs, address)) as replica:
-        replica.ready(timeout=GUARD_S)
+        turn_access_off(replica)
         connect = partial(quorate.blocking.connect, f"quorate://{address}", session_timeout=10 * GUARD_S)
         with (
             connect(tls=files(certs, "bob")) as bob,
