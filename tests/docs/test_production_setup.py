@@ -28,10 +28,15 @@ PAGE = (
     (ROOT / "docs" / "run" / "cluster.md")
     .read_text(encoding="utf-8")
     .replace("10.0.0.", "127.83.0.")
-    .replace("https://", "http://")  # On loopback, the admin endpoint serves plain HTTP,
-    .replace("$ curl ", '$ curl -H "Authorization: Bearer $(quorate token create prometheus)" ')  # so log in.
+    .replace("https://", "http://")  # On loopback, the admin endpoint serves plain HTTP.
 )
 """On loopback addresses of its own, since the page names its ports."""
+CURL = """curl() {
+    local id=$(quorate token create prometheus --file curl.token)
+    command curl -H "Authorization: Bearer $(cat curl.token)" "$@"
+    quorate token revoke "$id" > /dev/null
+}"""
+"""Over plain HTTP, a token stands in for the certificate of Prometheus."""
 STEP = re.compile(
     r"<!-- (?P<node>n\d) (?P<event>stops|starts) -->"
     r"|<!-- (?:file: (?P<file>[\w.]+)|(?P<root>on [\w ]+)|runnable in production) -->\n"
@@ -60,6 +65,7 @@ def follow(place: Path, shell: Shell) -> None:
 def test_the_page_leads_to_a_cluster_with_users_zones_backups_and_metrics(tmp_path: Path) -> None:
     shell = Shell(tmp_path, "")
     try:
+        shell.run(CURL)
         follow(tmp_path, shell)
         shell.run("until quorate status --replicas > /dev/null 2>&1; do sleep 1; done")
         members = map(json.loads, shell.run("quorate member ls -w jsonl").splitlines())
