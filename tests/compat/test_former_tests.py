@@ -38,6 +38,13 @@ EXCEPTIONS: Final[dict[str, str]] = {
     "::test_an_exit_in_a_thread_pool_frees_no_permit_that_an_open_block_needs": (
         "The blocking client guessed which block an exit ends, so a block could miss its loss."
     ),
+    "tests/docs/test_production_setup.py"
+    "::test_the_page_leads_to_a_cluster_with_users_zones_backups_and_metrics": (
+        "Every certificate was an administrator of a new cluster."
+    ),
+    "tests/cluster/test_access_commands.py::test_switching_it_on_names_a_node_that_stays_open": (
+        "A node that was down during `access on` served every client."
+    ),
     f"{_EXAMPLE}[docs/reference/commands.generated.md:5089]": (
         "The lease of `lock run` did not cover its grace period."
     ),
@@ -61,6 +68,11 @@ UPGRADE_STEPS: Final = {
     b'flags += "--listen", self.addresses[host]': (
         b'flags += "--listen", self.addresses[host], '
         b'*(() if {"--join", "--cluster"} & {*flags} else ("--cluster", f"n{host}={self.peers[host]}"))'
+    ),
+    # Prometheus needs the role monitor.
+    b'shutil.copy(RULES, tmp_path / "certs")': (
+        b'shutil.copy(RULES, tmp_path / "certs"); shell.run("until quorate user set prometheus monitor --url '
+        b"'quorates://10.0.0.1?ca=certs/ca.crt&cert=certs/n1.crt&key=certs/n1.key'; do sleep 1; done\")"
     ),
     b".resize(1)": b".configure(permits=1)",
 }

@@ -10,8 +10,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization as form
 
 from quorate.ops.nodes.issuing import create_client, revoke
-from quorate.ops.nodes.new_tokens import new_token
-from tests.helpers.devprocess import Dev, free_port
+from tests.helpers.devprocess import Dev, free_port, quorate
 from tests.helpers.pki import CLIENT, SERVER, Signed
 from tests.helpers.revocations import respelled_list
 from tests.helpers.waiting import wait_until
@@ -28,13 +27,14 @@ def revoking(folder):
     revoke the node in a list that spells its issuer otherwise, and in one in DER format."""
     port = free_port(1)
     with Dev("--tls", "--grpc", str(port), groups=1) as dev:
-        files = dict(parse_qsl(dev.wait_for(r"ready: .*\?(\S+)")[1]))
+        ready = dev.wait_for(r"ready: (\S+\?(\S+))")
+        files, token = dict(parse_qsl(ready[2])), quorate("token", "create", "root", url=ready[1]).stdout
         shutil.copytree(Path(files["ca"]).parent, folder)
         issued = {one.stem for one in folder.glob("*.crt")} - {"ca"}
         key = form.load_pem_private_key(Path(files["key"]).read_bytes(), None)
         pem = key.private_bytes(form.Encoding.PEM, form.PrivateFormat.TraditionalOpenSSL, form.NoEncryption())
         (folder / "sec1").write_text(pem.decode(), "utf-8-sig")
-        (folder / "token").write_text(new_token("root")[0] + "\r\n", "utf-16")
+        (folder / "token").write_text(token.strip() + "\r\n", "utf-16")
         create_client(folder, "stranger", 1)
         revoke(folder, "stranger")
         (folder / "earlier").write_text((folder / "ca.crt").read_text(), "utf-16")
