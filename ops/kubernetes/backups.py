@@ -135,7 +135,7 @@ async def _latest_failure(api: Api, cron_job: Object, since: str) -> str:
     # labels of its pod.
     path = path_of("batch/v1", "jobs", cron_job["metadata"]["namespace"])
     job_list = await api.request("GET", f"{path}?labelSelector={CLIENT_LABEL}=true")
-    jobs = [job for job in job_list.get("items") or () if is_adopted(job, cron_job)]
+    jobs = [job for job in job_list["items"] or () if is_adopted(job, cron_job)]
     for job in sorted(jobs, key=lambda job: job["metadata"]["creationTimestamp"], reverse=True):
         failed_condition = _true_conditions(job).get("Failed")
         if failed_condition and job["metadata"]["creationTimestamp"] >= since:

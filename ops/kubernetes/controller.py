@@ -173,7 +173,7 @@ class Controller:
                 path = path_of(VERSION, plural, *key_of(resource))
                 await self._api.merge(f"{path}/status", {"status": status})
             except ApiError as error:
-                if error.status != 404:  # 404 means that the resource was just deleted.
+                if not error.is_not_found:  # Otherwise the resource was just deleted.
                     raise
 
 

@@ -3,18 +3,20 @@
 If the stateful set is scaled back up in the meantime, the pod stops without waiting. Its replacement pod then
 cancels the node's removal. That also works if the old pod was killed, or if the cluster had no quorum when
 the old pod stopped.
+
+While the API server does not say whether the pod comes back, the pod keeps running. The surplus pods of one
+scale-down would otherwise stop together while they still vote.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 import trio
 
 from quorate.ops.cli.common import administer
-from quorate.ops.cli.exits import Failure, notice
+from quorate.ops.cli.exits import notice
 from quorate.ops.kubernetes.api import Api, ApiError, Object, Unreachable, path_of
 from quorate.ops.kubernetes.cluster_client import remove_member, retry_until_done
 from quorate.ops.kubernetes.pods import PodIdentity
@@ -24,12 +26,8 @@ from quorate.router.wire.answers import Cluster
 from quorate.shards.replica.system.hosts import host_of_node
 
 PAUSE_S: Final = 1.0
-API_TIMEOUT_S: Final = 30.0
-"""Seconds for which to retry an API server that is unreachable or failing. After that, the pod stops as for a
-restart, and its node stays in the cluster."""
-FORBIDDEN_RETRY_S: Final = 5.0
-"""Seconds for which to retry when the API server denies permission. An API server that has just started has
-not loaded any permissions yet."""
+_CONNECT_S: Final = 10.0
+"""Seconds to wait for a connection to another pod. That allows for a lost DNS query."""
 CANCEL_REMOVAL_S: Final = 300.0
 """Seconds for which a newly started pod tries to cancel its node's removal. If the node is removed anyway, it
 joins again."""
@@ -46,10 +44,10 @@ def is_scaled_away(stateful_set: Object | None, ordinal: int) -> bool:
 
 async def leave(api: Api, namespace: str, place: PodIdentity, client_port: int, tls: Tls | None) -> None:
     """Removes this pod's node from the cluster if the pod is being scaled away; returns at once if it only
-    restarts. Waits until the node's data has moved to other nodes, or the set is scaled back up. Raises
-    Failure if the API server does not answer the first query."""
-    path = path_of("apps/v1", "statefulsets", namespace, place.stateful_set)
-    stateful_set = await _fetch_stateful_set(api, path)
+    restarts. Waits until the node's data has moved to other nodes, or the set is scaled back up."""
+    if place.ordinal == 0:
+        return  # No scale-down removes the first pod.
+    stateful_set = await _fetch_stateful_set(api, namespace, place, client_port)
     if not is_scaled_away(stateful_set, place.ordinal):
         return
     assert stateful_set is not None
@@ -60,9 +58,9 @@ async def leave(api: Api, namespace: str, place: PodIdentity, client_port: int, 
     async def cancel_if_scaled_up() -> None:
         while True:
             await trio.sleep(PAUSE_S)
-            with suppress(Failure):  # The removal does not need the API server.
-                if not is_scaled_away(await _fetch_stateful_set(api, path), place.ordinal):
-                    break
+            current = await _fetch_stateful_set(api, namespace, place, client_port)
+            if not is_scaled_away(current, place.ordinal):
+                break
         notice(f"{place.name} is no longer surplus, so it stops without waiting for its removal")
         nursery.cancel_scope.cancel()
 
@@ -123,19 +121,44 @@ async def cancel_removal(place: PodIdentity, client_port: int, tls: Tls | None) 
         )
 
 
-async def _fetch_stateful_set(api: Api, path: str) -> Object | None:
-    problem, started_at = "the API server does not answer", trio.current_time()
-    message_prefix = "cannot tell whether this pod comes back, so its node stays in the cluster"
-    with trio.move_on_after(API_TIMEOUT_S):
-        while True:
-            try:
-                return await api.find(path)
-            except (ApiError, Unreachable) as error:
-                problem = str(error)
-                is_forbidden = isinstance(error, ApiError) and error.status in (401, 403)
-                if is_forbidden and trio.current_time() >= started_at + FORBIDDEN_RETRY_S:
-                    # Uninstalling the Helm release also removes the pod's permissions.
-                    notice(f"{message_prefix}: {problem}")
-                    return None
-            await trio.sleep(PAUSE_S)
-    raise Failure(f"{message_prefix}: {problem}")
+async def _fetch_stateful_set(
+    api: Api, namespace: str, place: PodIdentity, client_port: int
+) -> Object | None:
+    """Returns the pod's stateful set, or None if it has been deleted. Retries until one of the two is
+    known."""
+    path, last_reported = path_of("apps/v1", "statefulsets", namespace, place.stateful_set), ""
+    while True:
+        try:
+            return await api.find(path)
+        except (ApiError, Unreachable) as error:
+            # Uninstalling also deletes the pod's account, so the API server never answers again. The other
+            # pods tell that from an outage: the first pod has stopped, and the others follow it in order.
+            is_refused = isinstance(error, ApiError) and error.status in (401, 403)
+            if is_refused and not await _any_listens(map(place.host, range(place.ordinal)), client_port):
+                notice(f"{place.name} stops, since the pods before it are gone and it may not ask why: {error}")
+                return None
+            if str(error) != last_reported:
+                last_reported = str(error)
+                notice(f"cannot tell whether {place.name} comes back, so it keeps running: {error}")
+        await trio.sleep(PAUSE_S)
+
+
+async def _any_listens(hosts: Iterable[str], port: int) -> bool:
+    """Whether any of the hosts accepts a connection."""
+    listens = False
+
+    async def connect(host: str) -> None:
+        nonlocal listens
+        try:
+            stream = await trio.open_tcp_stream(host, port)
+        except OSError:
+            return
+        listens = True
+        nursery.cancel_scope.cancel()
+        await trio.aclose_forcefully(stream)
+
+    with trio.move_on_after(_CONNECT_S):
+        async with trio.open_nursery() as nursery:
+            for host in hosts:
+                nursery.start_soon(connect, host)
+    return listens

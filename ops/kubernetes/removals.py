@@ -125,7 +125,7 @@ class PrimitiveRemovals:
         namespace, name = key_of(cluster)
         resource_list = await self._api.request("GET", path_of(VERSION, "primitives", namespace))
         cluster_resources = [
-            resource for resource in resource_list.get("items") or () if resource["spec"]["cluster"] == name
+            resource for resource in resource_list["items"] or () if resource["spec"]["cluster"] == name
         ]
         return {resource["metadata"]["name"]: primitive_address(resource) for resource in cluster_resources}
 

@@ -9,7 +9,7 @@ from typing import Final
 
 import trio
 
-from quorate.ops.kubernetes.api import Api, ApiError, Object, Unreachable
+from quorate.ops.kubernetes.api import TOO_MANY_REQUESTS, Api, ApiError, Object, Unreachable
 from quorate.primitives.backoff import RetryDelays
 from quorate.shards.logs import log
 
@@ -18,8 +18,6 @@ PAUSE_MAX_S: Final = 30.0
 STABLE_WATCH_S: Final = 10.0
 """A watch that lasts this many seconds counts as stable, and the next watch starts at once. After a shorter
 watch, the informer backs off, because some proxies end every watch within moments."""
-GONE: Final = 410
-"""The HTTP status for a resource version that is too old for the API server to watch from."""
 
 
 Key = tuple[str, str]
@@ -62,7 +60,9 @@ class Informer:
                 if trio.current_time() - started_at < STABLE_WATCH_S:
                     raise Unreachable("the API server, or a proxy, ended it at once")
             except ApiError as error:
-                if error.status == GONE:
+                # The resource version may be the cause: it is too old, or the server cannot send an event
+                # after it. But a list would only add to the load of a busy server.
+                if error.status != TOO_MANY_REQUESTS:
                     self._version = ""
                 log.warning("the API server refuses a watch", path=self._path, reason=str(error))
                 retry_after_s = error.retry_s or 0.0
@@ -80,7 +80,7 @@ class Informer:
     async def _list(self) -> None:
         query = "".join(f"?{name}={value}" for name, value in self._query.items())
         object_list = await self._api.request("GET", f"{self._path}{query}")
-        current = {key_of(item): item for item in object_list.get("items") or ()}
+        current = {key_of(item): item for item in object_list["items"] or ()}
         previous = dict(self.objects)
         self.objects.clear()
         self.objects.update(current)
@@ -90,8 +90,8 @@ class Informer:
                 self._on_change(item)
 
     async def _apply_watch_events(self) -> None:
-        """Applies watch events until the server ends the stream. Raises :class:`ApiError` with the status
-        :data:`GONE` if the server no longer has all changes since our resource version."""
+        """Applies watch events until the server ends the stream. Raises :class:`ApiError` for an ERROR event,
+        as when the server no longer has all changes since our resource version."""
         query = {**self._query, "resourceVersion": self._version}
         async with aclosing(self._api.watch(self._path, query)) as events:
             async for event in events:
