@@ -35,6 +35,8 @@ async def reconcile_backup(api: Api, clusters: ClusterReconciler, resource: Obje
         return Outcome([Condition("Saved", False, "NoCluster", f"there is no cluster {name}")])
     claim, job = clusters.objects(cluster).backup_objects(resource)
     await check_service(api, cluster)
+    if job["kind"] == "Job":
+        await _delete_cron_job(api, resource, path_to({**job, "kind": "CronJob"}))
     live_job = await find_owned(api, resource, path_to(job))
     existing_claim = await api.find(path_to(claim))
     if existing_claim is None:
@@ -53,6 +55,13 @@ async def reconcile_backup(api: Api, clusters: ClusterReconciler, resource: Obje
         return outcome
     problems = await _update_claim(api, existing_claim, claim)
     return Outcome([*outcome.conditions, *problems], outcome.fields, outcome.again_s)
+
+
+async def _delete_cron_job(api: Api, resource: Object, path: str) -> None:
+    """Deletes the CronJob that is left from the resource's schedule. It would go on deleting old backups."""
+    cron_job = await api.find(path)
+    if cron_job is not None and belongs_to(cron_job, resource):
+        await api.delete(path, cron_job["metadata"]["resourceVersion"])
 
 
 async def _update_claim(api: Api, claim: Object, desired: Object) -> list[Condition]:

@@ -28,16 +28,27 @@ from quorate.ops.kubernetes.on_database import (
     role_fields,
 )
 from quorate.ops.kubernetes.outcomes import IN_PROGRESS_RESYNC_S, RESYNC_S, Condition, Outcome
-from quorate.ops.kubernetes.ownership import apply_owned, find_owned, patch_if_unchanged
+from quorate.ops.kubernetes.ownership import Conflict, apply_owned, find_owned, patch_if_unchanged
 from quorate.ops.kubernetes.removals import PrimitiveRemovals
-from quorate.ops.kubernetes.scaling import ObservedState, next_step
+from quorate.ops.kubernetes.scaling import ObservedState, Step, next_step
 from quorate.ops.kubernetes.starting import FOUNDED_KEY, RESTORE_KEY
-from quorate.ops.kubernetes.volumes import previous_size, protect_claims, record_size
+from quorate.ops.kubernetes.volumes import (
+    check_claims,
+    count_pods_with_data,
+    previous_size,
+    protect_claims,
+    record_size,
+)
 from quorate.primitives.errors import QuorateError
 from quorate.router.client.client import Client
 from quorate.router.tls.certificates import Tls
 from quorate.router.wire.answers import Cluster
 from quorate.router.wire.status import Database
+
+_RESERVED_NAME: Final = (
+    "a Cluster on volumes cannot be named kubernetes: its Service would replace the API server's address in "
+    "KUBERNETES_SERVICE_HOST, for every pod of the namespace; choose another name"
+)
 
 
 class ClusterReconciler:
@@ -73,6 +84,8 @@ class ClusterReconciler:
             # Kubernetes deletes the cluster's objects.
             return Outcome([Condition("Ready", False, "Deleted")])
         metadata = cluster["metadata"]
+        if metadata["name"] == "kubernetes" and not cluster["spec"].get("database"):
+            return Outcome([Condition("Ready", False, "Refused", _RESERVED_NAME)])
         path = path_of("apps/v1", "statefulsets", metadata["namespace"], metadata["name"])
         stateful_set = await find_owned(self._api, cluster, path)
         if reason := await find_orphaned_data(self._api, cluster, stateful_set) or find_inapplicable_field(
@@ -86,8 +99,10 @@ class ClusterReconciler:
         if cluster["spec"].get("database"):
             outcome, is_answering = await self._reconcile_on_database(cluster, stateful_set)
         else:
-            previous_pods = await previous_size(self._api, cluster) if stateful_set is None else 0
-            if not previous_pods and (reason := await self._find_bootstrap_problem(cluster)):
+            size = _size_of(stateful_set)
+            previous_pods = 0 if size else await previous_size(self._api, cluster)
+            starting = _with_replicas(cluster, size) if size else cluster
+            if not previous_pods and (reason := await self._find_bootstrap_problem(starting)):
                 return Outcome([Condition("Ready", False, "Refused", reason)])
             outcome, is_answering = await self._reconcile_on_volumes(cluster, stateful_set, previous_pods)
         remaining = await self.removals.sweep(cluster) if is_answering else ""
@@ -116,23 +131,17 @@ class ClusterReconciler:
         self, cluster: Object, stateful_set: Object | None, previous: int
     ) -> tuple[Outcome, bool]:
         """Reconciles a cluster of Raft nodes on volumes. ``previous`` is nonzero only if the stateful set is
-        missing but volumes of an earlier cluster exist; it is that cluster's number of pods. Returns the
-        outcome, and whether any node answers."""
-        name, desired_replicas = cluster["metadata"]["name"], replicas_of(cluster["spec"])
-        # A cluster that is restored from a backup starts with one node, and then grows.
-        replicas, waits_for = previous or (1 if cluster["spec"].get("restore") else desired_replicas), ""
+        missing or scaled to 0, and volumes of the cluster exist; it is the cluster's number of pods. Returns
+        the outcome, and whether any node answers."""
         description, no_answer_reason = None, ""
-        if stateful_set is not None:
+        if stateful_set is not None and _size_of(stateful_set):
             description, no_answer_reason = await self._fetch_description(cluster)
-            status = stateful_set.get("status") or {}
-            pods, ready = status.get("replicas", 0), status.get("readyReplicas", 0)
-            seen = ObservedState(name, stateful_set["spec"]["replicas"], pods, ready, description)
-            replicas, waits_for, leftover = next_step(seen, desired_replicas)
-            if leftover:
-                async with self.open_client(cluster) as client:
-                    await remove_member(client, leftover)
-            if description:  # A pod that is still leaving counts toward the recorded size.
-                await record_size(self._api, cluster, max(replicas, seen.replicas, pods))
+            replicas, waits_for, _ = await self._scale(cluster, stateful_set, description)
+        else:
+            # A cluster that is restored from a backup starts with one node, and then grows.
+            first_pods = 1 if cluster["spec"].get("restore") else replicas_of(cluster["spec"])
+            replicas, waits_for = previous or first_pods, ""
+            await check_claims(self._api, cluster, range(replicas))
         await self._apply(cluster, replicas, is_founded=bool(previous))
         await protect_claims(self._api, cluster, replicas)
         outcome = self._build_outcome(
@@ -146,6 +155,24 @@ class ClusterReconciler:
         return Outcome([*outcome.conditions, *restore_conditions], outcome.fields, outcome.again_s), bool(
             description
         )
+
+    async def _scale(self, cluster: Object, stateful_set: Object, description: Cluster | None) -> Step:
+        """Decides on the next scaling step of a stateful set that has pods, and prepares it."""
+        status, size = stateful_set.get("status") or {}, _size_of(stateful_set)
+        pods, ready = status.get("replicas", 0), status.get("readyReplicas", 0)
+        pods_with_data = 0 if description else await count_pods_with_data(self._api, cluster)
+        seen = ObservedState(cluster["metadata"]["name"], size, pods, ready, description, pods_with_data)
+        step = next_step(seen, replicas_of(cluster["spec"]))
+        try:
+            await check_claims(self._api, cluster, range(size, step.replicas))
+        except Conflict as error:  # The present pods must still get all other changes.
+            step = Step(size, str(error))
+        if step.remove:
+            async with self.open_client(cluster) as client:
+                await remove_member(client, step.remove)
+        if description:  # A pod that is still leaving counts toward the recorded size.
+            await record_size(self._api, cluster, max(step.replicas, size, pods))
+        return step
 
     async def _check_restore(self, cluster: Object, *, is_adopted: bool) -> list[Condition]:
         """Records in the cluster's config map which backup the cluster was restored from. Returns a failed
@@ -198,6 +225,9 @@ class ClusterReconciler:
         """Applies all the cluster's Kubernetes objects. With ``is_founded``, also marks the cluster as
         already bootstrapped, before any pod starts. A pod with an empty volume then joins the cluster instead
         of bootstrapping a new one."""
+        # The initial members follow from the pods that exist. If they followed from the wanted pods, a change
+        # before the bootstrap would make pods wait for others that do not exist.
+        cluster = _with_replicas(cluster, replicas)
         founding = "ConfigMap", f"{cluster['metadata']['name']}-founding"
         for desired in self.objects(cluster).all(replicas):
             try:
@@ -270,3 +300,12 @@ class ClusterReconciler:
             fields,
             IN_PROGRESS_RESYNC_S if is_scaling or not condition.holds else RESYNC_S,
         )
+
+
+def _size_of(stateful_set: Object | None) -> int:
+    """The number of pods that a stateful set should have; 0 if it is missing."""
+    return 0 if stateful_set is None else int(stateful_set["spec"]["replicas"])
+
+
+def _with_replicas(cluster: Object, replicas: int) -> Object:
+    return {**cluster, "spec": {**cluster["spec"], "replicas": replicas}}

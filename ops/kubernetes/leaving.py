@@ -135,7 +135,9 @@ async def _fetch_stateful_set(
             # pods tell that from an outage: the first pod has stopped, and the others follow it in order.
             is_refused = isinstance(error, ApiError) and error.status in (401, 403)
             if is_refused and not await _any_listens(map(place.host, range(place.ordinal)), client_port):
-                notice(f"{place.name} stops, since the pods before it are gone and it may not ask why: {error}")
+                notice(
+                    f"{place.name} stops, since the pods before it are gone and it may not ask why: {error}"
+                )
                 return None
             if str(error) != last_reported:
                 last_reported = str(error)

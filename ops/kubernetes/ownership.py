@@ -6,7 +6,8 @@ count, since a restored or recreated resource has a new one. Velero and ``kubect
 remove owner references. So an object without owner references also belongs to the resource, if it has the
 controller's labels.
 
-The controller never deletes an object. Kubernetes deletes an object when its owner is gone.
+Kubernetes deletes an object when its owner is gone. The controller itself deletes only the CronJob of a
+``Backup`` that has lost its schedule.
 """
 
 from __future__ import annotations
@@ -84,9 +85,11 @@ async def apply_owned(api: Api, resource: Object, desired: Object) -> Object:
     existing = await find_owned(api, resource, path)
     if existing is None:
         await _check_not_deleted(api, resource)
-        return await api.apply(path, desired)
+        # Server-side apply would take over an object that another program has created since the check.
+        return await api.create(path, desired)
+    existing = await api.prepare_apply(path, await adopt(api, resource, existing))
     # With the version, the API server refuses the write if the object has changed since the check.
-    version = (await adopt(api, resource, existing))["metadata"]["resourceVersion"]
+    version = existing["metadata"]["resourceVersion"]
     return await api.apply(path, {**desired, "metadata": {**desired["metadata"], "resourceVersion": version}})
 
 

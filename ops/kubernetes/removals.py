@@ -14,7 +14,6 @@ primitive is emptied only if the controller has seen the deletion of the previou
 from __future__ import annotations
 
 import json
-import re
 from collections import defaultdict
 from collections.abc import Callable, Mapping
 from contextlib import AbstractAsyncContextManager, suppress
@@ -31,7 +30,6 @@ from quorate.ops.kubernetes.ownership import (
     apply_owned,
     belongs_to,
     is_adopted,
-    labels_of,
     patch_if_unchanged,
 )
 from quorate.ops.kubernetes.watching import key_of
@@ -41,7 +39,6 @@ from quorate.router.client.client import Client
 DELETE_WAIT_S: Final = 10.0
 """Seconds that one reconciliation of a cluster waits for a primitive's deletion. The deletion continues
 afterwards, and the next reconciliation waits again."""
-_ENTRY_WITHOUT_CLUSTER: Final = re.compile(r'\{"uid": "[^"]+", "place": \[.+\]\}')
 
 
 def primitive_address(resource: Object) -> tuple[str, str, str]:
@@ -147,7 +144,7 @@ class PrimitiveRemovals:
         """Returns the config map's entries by resource name. Ignores entries that were written for another
         ``Cluster`` UID. If the config map was restored from a backup, empties and adopts it."""
         config_map = await self._api.find(self._path(cluster))
-        if config_map is None or not (belongs_to(config_map, cluster) or _is_unlabelled_record(config_map)):
+        if config_map is None or not belongs_to(config_map, cluster):
             return {}
         if not is_adopted(config_map, cluster):
             emptied = await patch_if_unchanged(
@@ -180,15 +177,3 @@ class PrimitiveRemovals:
 
 def _labels(cluster: Object) -> dict[str, str]:
     return {**selector(cluster["metadata"]["name"]), MANAGED_BY: "quorate"}
-
-
-def _is_unlabelled_record(config_map: Object) -> bool:
-    """Whether a config map looks like a list of primitives to delete that was written without labels, and
-    then lost its owners in a restore from a backup."""
-    if (
-        config_map["metadata"].get("ownerReferences")
-        or MANAGED_BY in labels_of(config_map)
-        or config_map.get("binaryData")
-    ):
-        return False
-    return all(_ENTRY_WITHOUT_CLUSTER.fullmatch(text) for text in (config_map.get("data") or {}).values())

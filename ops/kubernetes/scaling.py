@@ -19,6 +19,9 @@ class ObservedState(NamedTuple):
     ready: int
     cluster: Cluster | None
     """The cluster's description of itself; None if no node answers."""
+    pods_with_data: int = 0
+    """The number of pods that the cluster has had, according to its volume claims. It is needed only if no
+    node answers."""
 
     def is_up(self, pod: str) -> bool:
         """Whether the pod has at least one of the cluster's nodes, and all of its nodes are connected."""
@@ -40,19 +43,16 @@ class Step(NamedTuple):
 
 def next_step(observed: ObservedState, desired_replicas: int) -> Step:
     """Returns the next scaling step. A step adds or removes one pod, and only while the rest of the cluster
-    is healthy. There is one exception: on a scale-up, a pod that has not finished leaving is brought back at
-    once. The cluster may need that pod to recover."""
-    leftover_node = _find_leftover_node(observed)
-    if desired_replicas > observed.replicas and (
-        observed.pods > observed.replicas or leftover_node == f"{observed.name}-{observed.replicas}"
-    ):
-        return Step(observed.replicas + 1)
+    is healthy. There is one exception: on a scale-up, pods that may still be members are brought back at
+    once. The cluster may need them for a quorum."""
+    if (returning := min(desired_replicas, _count_possible_members(observed))) > observed.replicas:
+        return Step(returning)
     if observed.pods > observed.replicas:
         return Step(
             observed.replicas,
             f"{observed.name}-{observed.replicas} hands its data to other nodes; see its log",
         )
-    if leftover_node:
+    if leftover_node := _find_leftover_node(observed):
         return Step(observed.replicas, f"{leftover_node} is still leaving the cluster", leftover_node)
     if observed.replicas == desired_replicas:
         return Step(desired_replicas)
@@ -63,17 +63,29 @@ def next_step(observed: ObservedState, desired_replicas: int) -> Step:
     return Step(observed.replicas + (1 if is_growing else -1))
 
 
+def _count_possible_members(observed: ObservedState) -> int:
+    """Returns how many pods the stateful set needs so that every node that may be a member has one."""
+    if observed.cluster is not None:
+        ordinals = (_ordinal_of(observed, node["name"]) for node in observed.cluster["nodes"])
+        return max(observed.pods, max(ordinals, default=-1) + 1)
+    # If all pods are ready, the cluster has a quorum, and only the controller cannot reach it.
+    return max(observed.pods, observed.pods_with_data if observed.ready < observed.replicas else 0)
+
+
+def _ordinal_of(observed: ObservedState, node: str) -> int:
+    """Returns the ordinal of a node's pod, or -1 if the node does not belong to the stateful set."""
+    set_name, _, ordinal = host_of_node(node).rpartition("-")
+    return int(ordinal) if set_name == observed.name and ordinal.isdecimal() else -1
+
+
 def _find_leftover_node(observed: ObservedState) -> str:
     """Returns the name of a member whose pod was scaled away before it could leave the cluster, or an empty
     string."""
     if observed.cluster is None:
         return ""
     for node in observed.cluster["nodes"]:
-        name = host_of_node(node["name"])
-        set_name, _, ordinal = name.rpartition("-")
-        has_pod = set_name != observed.name or not ordinal.isdecimal() or int(ordinal) < observed.replicas
-        if not has_pod and not node["connected"]:
-            return name
+        if _ordinal_of(observed, node["name"]) >= observed.replicas and not node["connected"]:
+            return host_of_node(node["name"])
     return ""
 
 

@@ -160,7 +160,7 @@ async def test_authors_learn_from_the_status_what_kubernetes_refuses(monkeypatch
         create(api, "Backup", "never", cluster="shop", schedule="99 3 * * *")
 
         def refuse(method: str, path: str) -> None:
-            if method == "PATCH" and "cronjobs" in path:
+            if method == "POST" and "cronjobs" in path:
                 raise Refused(422, "Invalid", "spec.schedule: end of range (99) above maximum (59)")
 
         api.before = refuse

@@ -111,6 +111,11 @@ def _check_fields(text: str) -> None:
         raise Refused(500, "", f"failed to create typed patch object ({kind}): {error.message}") from None
 
 
+def _check_version(old: Object, expected: Object) -> None:
+    if expected.get("resourceVersion") not in (None, old["metadata"]["resourceVersion"]):
+        raise Refused(409, "Conflict", f"{old['metadata']['name']} has been modified")
+
+
 class _Server(ThreadingHTTPServer):
     """Collects the errors of its handlers instead of printing them."""
 
@@ -232,6 +237,8 @@ class FakeKubernetes:
             key = where.collection, where.name
             if method == "POST":
                 assert body is not None
+                if query.get("fieldValidation") == "Strict":
+                    _check_fields(json.dumps(body))
                 key = where.collection, body["metadata"]["name"]
                 if key in self.objects:
                     raise Refused(409, "AlreadyExists", f"{key[1]} already exists")
@@ -244,13 +251,13 @@ class FakeKubernetes:
                 return copy.deepcopy(old)
             if method == "DELETE":
                 assert old is not None
+                _check_version(old, (body or {}).get("preconditions", {}))
                 return self._delete(key, old)
             assert body is not None
             if checked and media.startswith("application/apply") and where.group != GROUP:
                 _check_fields(json.dumps(body))
-            expected = body.get("metadata", {}).get("resourceVersion")
-            if old is not None and expected not in (None, old["metadata"]["resourceVersion"]):
-                raise Refused(409, "Conflict", f"{where.name} has been modified")
+            if old is not None:
+                _check_version(old, body.get("metadata", {}))
             if method == "PATCH":
                 body = merged(old or {}, body, drops=media.startswith("application/merge"))
             return self._store(where, key, old, body)

@@ -5,6 +5,7 @@ The controller has the rights that its chart gives it. One node on loopback stan
 
 from __future__ import annotations
 
+import json
 import shutil
 import signal
 import subprocess
@@ -183,6 +184,31 @@ def test_foreign_claims_and_records_are_not_used(site: Site) -> None:
     assert site.find("configmaps", "shop-primitives") == before
 
 
+def test_a_new_object_loses_the_fields_that_its_resource_has_lost(site: Site) -> None:
+    """Server-side apply removes only the fields that it has set itself."""
+
+    def stateful_set() -> Object:
+        return site.find("statefulsets", "shop", "apps/v1")
+
+    site.create("Cluster", "shop", commonLabels={"team": "blue"}, nodeSelector={"team": "blue"})
+    with site.controlled():
+        site.wait_for("clusters", "shop", "PodsNotReady")
+        assert stateful_set()["metadata"]["generation"] == 1
+        site.kubectl('patch cluster shop --type=merge -p {"spec":{"commonLabels":null,"nodeSelector":null}}')
+        wait_until(lambda: "blue" not in str(stateful_set()))
+    assert not site.kubectl(f"get {KINDS} -l team -o name")
+
+
+def test_a_backup_loses_its_cron_job_with_its_schedule(site: Site) -> None:
+    site.create("Cluster", "shop")
+    site.create("Backup", "yearly", schedule="@yearly")
+    with site.controlled():
+        site.wait_for("backups", "yearly", "Scheduled")
+        site.kubectl('patch backup yearly --type=merge -p {"spec":{"schedule":null}}')
+        site.wait_for("backups", "yearly", "Running")
+    assert not site.find("cronjobs", "yearly-backup", "batch/v1")
+
+
 def test_no_resource_uses_a_cluster_of_the_chart(site: Site) -> None:
     install_chart(site)
     site.create("Cluster", "shop")
@@ -198,6 +224,45 @@ def test_the_chart_refuses_a_foreign_service(site: Site) -> None:
     before = site.find("services", "shop")
     assert 'Service "shop"' in install_chart(site, fails=True)
     assert site.find("services", "shop") == before
+
+
+# --- Names --------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("space", "cluster", "backup"),
+    [("123", "true", "1.10"), ("n" * 63, "c" * 45, "b" * 45)],
+    ids=["odd", "long"],
+)
+def test_unusual_names_work(site: Site, space: str, cluster: str, backup: str) -> None:
+    site.kubectl(f"create namespace {space}")
+    site.namespace = space
+    site.create("Cluster", cluster, replicas=1)
+    site.create("Backup", backup, cluster=cluster, schedule="@yearly")
+    with site.controlled():
+        site.wait_for("backups", backup, "Scheduled")
+        site.kubectl(f"create job {backup}-backup-12345678 --from=cronjob/{backup}-backup")
+        site.wait_for("clusters", cluster, "PodsNotReady")
+        wait_until(lambda: len(site.kubectl("get pods -o name").split()) == 2)
+
+
+@pytest.mark.parametrize(
+    ("kind", "name", "cause"),
+    [
+        ("Cluster", "shop.v2", "cannot contain a dot"),
+        ("Cluster", "c" * 46, "at most 45 characters"),
+        ("Backup", "b" * 46, "at most 45 characters"),
+    ],
+)
+def test_a_name_that_cannot_work_is_refused_with_its_cause(
+    site: Site, tmp_path: Path, kind: str, name: str, cause: str
+) -> None:
+    spec = {"allowPlaintext": True} if kind == "Cluster" else {"cluster": "shop"}
+    file = tmp_path / "resource.json"
+    file.write_text(
+        json.dumps({"apiVersion": VERSION, "kind": kind, "metadata": {"name": name}, "spec": spec})
+    )
+    assert cause in site.servers.run("kubectl", "-n", site.namespace, "create", "-f", str(file), fails=True)
 
 
 # --- Data ---------------------------------------------------------------------------------------------------

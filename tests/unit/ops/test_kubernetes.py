@@ -28,11 +28,11 @@ from cryptography.x509.oid import NameOID
 
 from quorate.ops.cli.exits import Failure, UsageError
 from quorate.ops.commands.cluster import kubernetes
-from quorate.ops.kubernetes import leading, leaving
+from quorate.ops.kubernetes import leading
 from quorate.ops.kubernetes.api import Api, ApiError, Unreachable, path_of
 from quorate.ops.kubernetes.clusters import ClusterReconciler
 from quorate.ops.kubernetes.leading import Lease
-from quorate.ops.kubernetes.leaving import is_scaled_away, leave
+from quorate.ops.kubernetes.leaving import is_scaled_away
 from quorate.ops.kubernetes.objects import EVICTION_POLICY, VERSION
 from quorate.ops.kubernetes.pods import PodIdentity
 from quorate.ops.kubernetes.scaling import ObservedState, Step, next_step
@@ -291,7 +291,7 @@ async def test_a_watch_goes_on_after_the_server_has_refused_it(
         nursery.cancel_scope.cancel()
 
 
-@pytest.mark.parametrize("status", [None, 410], ids=["ended at once", "answered with 410"])
+@pytest.mark.parametrize("status", [None, 401, 410, 429, 500, 504])
 async def test_watches_that_end_at_once_follow_in_growing_pauses_until_one_lasts(
     status: int | None, autojump_clock: trio.testing.MockClock
 ) -> None:
@@ -302,16 +302,14 @@ async def test_watches_that_end_at_once_follow_in_growing_pauses_until_one_lasts
     class Ending(Api):
         async def request(self, method: str, path: str, *others: Any, **options: Any) -> Any:
             lists.append(trio.current_time())
-            return {"metadata": {"resourceVersion": "1"}}
+            return {"metadata": {"resourceVersion": "1"}, "items": []}
 
         async def watch(self, path: str, query: Any) -> AsyncGenerator[Any]:
             begun.append(trio.current_time())
             assert len(begun) < 100
             await trio.sleep(lasting_s[0])
             if status is not None:
-                raise ApiError(status, "Expired", "too old resource version")
-            for event in ():
-                yield event
+                yield {"type": "ERROR", "object": {"kind": "Status", "code": status}}
 
     def pauses() -> list[float]:
         return [after - before for before, after in pairwise(begun)]
@@ -320,7 +318,7 @@ async def test_watches_that_end_at_once_follow_in_growing_pauses_until_one_lasts
         nursery.start_soon(Informer(Ending("http://127.0.0.1:1"), MAPS, lambda item: None).run)
         await trio.sleep(100)
         assert pauses() == pytest.approx([1, 2, 4, 8, 16, 30, 30])
-        assert len(lists) == (1 if status is None else len(begun))
+        assert len(lists) == (1 if status in (None, 429) else len(begun))
 
         lasting_s[0] = 60
         await trio.sleep(200)
@@ -331,6 +329,28 @@ async def test_watches_that_end_at_once_follow_in_growing_pauses_until_one_lasts
         last = max(at for at, pause in enumerate(pauses()) if pause > 50)
         assert pauses()[last + 1 :][:4] == pytest.approx([1, 2, 4, 8])
         nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize(
+    "sent",
+    [
+        b"",
+        b"HTTP/1.1 200 OK\r\n",
+        b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n",
+        b"HTTP/1.1 503 Service Unavailable\r\ncontent-length: 10\r\n\r\n",
+    ],
+    ids=["nothing", "half the headers", "no event", "half a refusal"],
+)
+async def test_a_watch_ends_wherever_the_server_falls_silent(sent: bytes, autojump_clock: object) -> None:
+    ours, theirs = trio.testing.memory_stream_pair()
+    await theirs.send_all(sent)
+
+    class Silent(Api):
+        async def _connect(self) -> trio.abc.Stream:
+            return ours
+
+    with trio.fail_after(3600), pytest.raises(Unreachable, match=r"did not answer|has gone silent"):
+        await anext(Silent("http://127.0.0.1:1").watch(MAPS, {}))
 
 
 # --- The lease ----------------------------------------------------------------------------------------------
@@ -478,35 +498,24 @@ def test_a_scale_down_is_undone_even_while_the_cluster_is_unhealthy(cluster: Obs
     assert next_step(cluster, 5) == next_step(cluster, 7) == Step(5)
 
 
-async def test_a_pod_stays_in_the_cluster_when_it_may_not_ask(
-    api: FakeKubernetes, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(
+    ("cluster", "wanted", "step"),
+    [
+        (ObservedState("q", 1, 1, 0, None, pods_with_data=3), 3, Step(3)),
+        (ObservedState("q", 2, 2, 0, None, pods_with_data=5), 7, Step(5)),
+        (seen(3, nodes=5, down=4), 5, Step(5)),
+        # A scale-down goes on, although a pod restarts.
+        (ObservedState("q", 2, 2, 1, None, pods_with_data=3), 1, Step(2, "no node answers")),
+        # New pods cannot join without a quorum.
+        (ObservedState("q", 3, 3, 0, None, pods_with_data=3), 5, Step(3, "no node answers")),
+        # Only the controller gets no answer.
+        (ObservedState("q", 3, 3, 3, None, pods_with_data=5), 5, Step(3, "no node answers")),
+    ],
+)
+def test_only_the_wanted_pods_of_members_return_without_a_quorum(
+    cluster: ObservedState, wanted: int, step: Step
 ) -> None:
-    monkeypatch.setattr(leaving, "FORBIDDEN_RETRY_S", 0)
-    api.rules = []
-    await leave(Api(api.url), "default", PodIdentity("q-3", "{pod}"), 7400, None)
-    assert "stays in the cluster: cannot get statefulsets" in capsys.readouterr().err
-
-
-async def test_a_pod_asks_again_while_the_api_server_starts(
-    api: FakeKubernetes, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(leaving, "PAUSE_S", 0.01)
-    refusals = [
-        Refused(403, "Forbidden", "no rights are known yet"),
-        Refused(500, "", "etcdserver: leader changed"),
-        Refused(429, "TooManyRequests", "storage is (re)initializing"),
-    ]
-
-    def refuse(method: str, path: str) -> None:
-        if refusals:
-            raise refusals.pop()
-
-    api.before = refuse
-    path = path_of("apps/v1", "statefulsets", "default", "q")
-    api.put(path, {"metadata": {}, "spec": {"replicas": 4}})
-    await leave(Api(api.url), "default", PodIdentity("q-3", "{pod}"), 7400, None)
-    assert not refusals
-    assert api.requests == 4 * [("GET", path)]
+    assert next_step(cluster, wanted) == step
 
 
 async def test_the_only_node_does_not_found_a_second_cluster_when_its_volume_is_lost(
@@ -739,10 +748,10 @@ async def test_a_disruption_budget_has_an_eviction_policy_where_kubernetes_knows
         async def find(self, path: str) -> Any:
             return cluster if "/clusters/" in path else None
 
-        async def apply(self, path: str, wanted: Any) -> None:
+        async def create(self, path: str, wanted: Any) -> None:
             if wanted["kind"] == "PodDisruptionBudget":
                 if EVICTION_POLICY in wanted["spec"] and not is_known:
-                    raise ApiError(500, "", f".spec.{EVICTION_POLICY}: field not declared in schema")
+                    raise ApiError(400, "BadRequest", f'unknown field "spec.{EVICTION_POLICY}"')
                 budgets.append(wanted["spec"].get(EVICTION_POLICY))
 
     server: Any = Server()

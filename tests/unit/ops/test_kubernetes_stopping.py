@@ -16,11 +16,12 @@ import trio
 
 from quorate.ops.cli.exits import Failure, notice
 from quorate.ops.kubernetes import cluster_client, leaving
-from quorate.ops.kubernetes.api import Object, Unreachable
+from quorate.ops.kubernetes.api import ApiError, Object, Unreachable
 from quorate.ops.kubernetes.first_process import redirect_notices_to_pod_log
 from quorate.ops.kubernetes.leaving import cancel_removal, explain_pending_removal, leave
 from quorate.ops.kubernetes.pods import PodIdentity
-from tests.helpers.devprocess import environment
+from tests.helpers.devprocess import environment, free_port
+from tests.helpers.kubernetes_errors import NO_ANSWERS
 from tests.helpers.waiting import GUARD_S
 
 PLACE = PodIdentity("q-1", "{pod}")
@@ -102,8 +103,10 @@ class World:
     """The API server and a cluster of two nodes, after a scale-down to one."""
 
     def __init__(self) -> None:
-        self.replicas: int | None = 1
-        """None: the API server is down."""
+        self.replicas = 1
+        self.error: Exception | None = None
+        """How each request to the API server fails."""
+        self.first_pod_listens = True
         self.refusal = ""
         self.nodes: list[Object] = [
             {"node": at + 1, "name": f"q-{at}", "state": "active", "connected": True, "replicas": 2}
@@ -112,8 +115,8 @@ class World:
         self.cluster: Any = {"nodes": self.nodes, "paused": False}
 
     async def find(self, path: str) -> Object:
-        if self.replicas is None:
-            raise Unreachable("the API server is down")
+        if self.error is not None:
+            raise self.error.with_traceback(None)
         return {"metadata": {}, "spec": {"replicas": self.replicas}}
 
     async def admin(self, operation: str, *arguments: Any) -> Any:
@@ -133,7 +136,11 @@ def world(monkeypatch: pytest.MonkeyPatch) -> Any:
     async def reached(*_: object) -> AsyncIterator[World]:
         yield world
 
+    async def any_listens(*_: object) -> bool:
+        return world.first_pod_listens
+
     monkeypatch.setattr(cluster_client, "connect_to_cluster", reached)
+    monkeypatch.setattr(leaving, "_any_listens", any_listens)
     return world
 
 
@@ -150,15 +157,59 @@ async def test_a_surplus_pod_waits_only_until_it_is_wanted_again(
             world.replicas = 2
 
 
-async def test_a_pod_goes_on_leaving_while_the_api_server_is_down(world: Any, autojump_clock: object) -> None:
+ERRORS = {name: ApiError(*refusal, name) for name, refusal in NO_ANSWERS.items()} | {
+    "unreachable": Unreachable("unreachable")
+}
+
+
+@pytest.mark.parametrize("after_s", [0, 10], ids=["before the removal", "during the removal"])
+@pytest.mark.parametrize("error", ERRORS)
+async def test_a_surplus_pod_runs_until_it_has_left_however_the_api_server_fails(
+    world: Any, autojump_clock: object, capsys: pytest.CaptureFixture[str], error: str, after_s: int
+) -> None:
     with trio.fail_after(HOUR_S):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(leave, world, "default", PLACE, 7400, None)
-            await trio.sleep(10)
-            world.replicas = None
-            await trio.sleep(3 * leaving.API_TIMEOUT_S)
+            if after_s:
+                await trio.sleep(after_s)
+            world.error = ERRORS[error]
+            await trio.sleep(120)
             assert nursery.child_tasks
+            if not after_s:
+                assert world.nodes[1]["state"] == "active"
+                world.error = None
+                await trio.sleep(10)
             assert world.nodes.pop()["state"] == "leaving"
+    assert capsys.readouterr().err.count(f"so it keeps running: {error}") == 1
+
+
+@pytest.mark.parametrize("after_s", [0, 10], ids=["before the removal", "during the removal"])
+@pytest.mark.parametrize("error", ERRORS)
+async def test_the_pods_of_an_uninstalled_release_stop_in_order(
+    world: Any, autojump_clock: object, error: str, after_s: int
+) -> None:
+    """A pod that is only cut off from the API server and from the other pods keeps running."""
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(leave, world, "default", PLACE, 7400, None)
+        if after_s:
+            await trio.sleep(after_s)
+        world.error = ERRORS[error]
+        with trio.fail_after(HOUR_S):
+            await leave(world, "default", PodIdentity("q-0", "{pod}"), 7400, None)
+        await trio.sleep(10)
+        assert nursery.child_tasks
+        world.first_pod_listens = False
+        await trio.sleep(10)
+        assert bool(nursery.child_tasks) == (error not in ("token refused", "no rights"))
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_pod_sees_whether_another_pod_listens() -> None:
+    [listener] = await trio.open_tcp_listeners(free_port(1), host="127.0.0.1")
+    port = listener.socket.getsockname()[1]
+    async with listener:
+        assert await leaving._any_listens(["127.0.0.1", "127.0.0.1"], port)
+    assert not await leaving._any_listens(["127.0.0.1"], port)
 
 
 async def test_a_surplus_pod_gives_each_reason_to_wait_once(

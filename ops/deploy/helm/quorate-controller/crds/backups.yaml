@@ -23,13 +23,13 @@ spec:
             Backups of a cluster, in a volume of their own. The volume outlives the resource.
           type: object
           required: [spec]
+          x-kubernetes-validations:
+            - rule: size(self.metadata.name) <= 45
+              message: the name can have at most 45 characters, since Kubernetes allows 52 for its CronJob NAME-backup
           properties:
             apiVersion: {type: string}
             kind: {type: string}
-            metadata:
-              type: object
-              properties:
-                name: {type: string, maxLength: 45}
+            metadata: {type: object}
             spec:
               type: object
               required: [cluster]
@@ -43,7 +43,7 @@ spec:
                   type: string
                   pattern: ^(@[a-z]+|(\S+ ){4}\S+)$
                 keep:
-                  description: How many backups the volume keeps.
+                  description: How many backups the volume keeps. A Backup without a schedule deletes none.
                   type: integer
                   minimum: 1
                   default: 7
