@@ -455,11 +455,13 @@ class ClusterObjects:
         if self._secret:
             volumes.append(_secret_volume(self._secret))
             mounts.append(_TLS_MOUNT)
+        # A restored ``Backup`` without a schedule saves again, which must not delete the original backup.
+        keep = ["--keep", str(spec.get("keep", 7))] if spec.get("schedule") else []
         container = {
             "name": "backup",
             "image": self._image,
             "imagePullPolicy": "IfNotPresent",
-            "args": ["snapshot", "save", "/backups", "--keep", str(spec.get("keep", 7)), "--wait", "5m"],
+            "args": ["snapshot", "save", "/backups", *keep, "--wait", "5m"],
             "env": self._environment(),
             "volumeMounts": mounts,
             "resources": {"requests": {"cpu": "100m", "memory": "128Mi"}, "limits": {"memory": "512Mi"}},

@@ -29,13 +29,15 @@ spec:
           description: A Quorate cluster. The controller creates a stateful set with its nodes.
           type: object
           required: [spec]
+          x-kubernetes-validations:
+            - rule: "!self.metadata.name.contains('.')"
+              message: the name cannot contain a dot, since it is also the name of a Service; use a hyphen
+            - rule: size(self.metadata.name) <= 45
+              message: the name can have at most 45 characters, since longer names and labels are made from it
           properties:
             apiVersion: {type: string}
             kind: {type: string}
-            metadata:
-              type: object
-              properties:
-                name: {type: string, maxLength: 45, pattern: '^[a-z0-9]([-a-z0-9]*[a-z0-9])?$'}
+            metadata: {type: object}
             spec:
               type: object
               x-kubernetes-validations:
