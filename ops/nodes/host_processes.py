@@ -205,7 +205,8 @@ async def serve_health(
         yield
         return
     from quorate.shards.engine.health.readiness import Check  # Imported only if there is a health port.
-    from quorate.shards.frontends.monitoring.http_port import HttpPort, host_names
+    from quorate.shards.frontends.gate.host_names import host_names
+    from quorate.shards.frontends.monitoring.http_port import HttpPort
 
     def conditions() -> list[Check]:
         checks = [Check(name, problem) for name, problem in problems().items()]

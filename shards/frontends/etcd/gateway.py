@@ -7,7 +7,7 @@ engine checks rights and quotas as it does for any client.
 from __future__ import annotations
 
 import math
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager, nullcontext
 from functools import partial
 from random import Random
@@ -162,9 +162,11 @@ class Gateway:
         transfer: Transfer,
         soon: Soon,
         settings: EtcdSettings,
+        hosts: Sequence[str] = (),
     ) -> None:
         """``connect`` opens a connection to the node inside this process, for a caller. ``address`` is the
-        node's address for native clients. ``soon`` is the node's ``Loop.call_soon``."""
+        node's address for native clients. ``soon`` is the node's ``Loop.call_soon``. ``hosts`` has the
+        names of this host."""
         gate, limits = door.gate, door.limits
         self._node: Final = node
         self._address: Final = address
@@ -227,6 +229,7 @@ class Gateway:
                 RANGE: self._with_task_fallback(DirectCalls.range),
             },
             plain=JsonCalls(unary, streaming).begin,
+            hosts=hosts,
         )
 
     async def run(self, listeners: Listeners) -> None:

@@ -21,5 +21,6 @@ so each watch, wait and session needs a pass.
 - ``authenticator.py``: checks a token's secret; ``cluster_news.py``: whether the node knows the current users
 - ``door.py``: the connections of one port; ``accepting.py``: accepts them
 - ``connection_limits.py``, ``refused_clients.py``: counts of open and refused connections
+- ``host_names.py``: refuses the requests that a browser sends for another site
 - ``on_behalf.py``, ``relayed.py``: how another node, or a standby, names the caller that it acts for
 """

@@ -22,6 +22,7 @@ never refuse a call that began while it was admitted.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final, Protocol
 
@@ -31,6 +32,7 @@ from quorate.shards.frontends.gate.connection_limits import (
     UNAUTHENTICATED_CALLS_MAX,
     UNREAD_BYTES_MAX,
 )
+from quorate.shards.frontends.gate.host_names import OwnHosts
 from quorate.shards.frontends.grpc.calls import Failure, Peer, failure_in
 from quorate.shards.frontends.grpc.dialect import Dialect
 from quorate.shards.frontends.grpc.plain_http import Http, PlainHttp, answer_plain, content_type_of
@@ -42,6 +44,7 @@ from quorate.shards.frontends.grpc.wire.connection import (
     Http2Connection,
     NotHttp2,
 )
+from quorate.shards.frontends.grpc.wire.requests import Request
 from quorate.shards.frontends.grpc.wire.status import Status
 from quorate.shards.runtime.process.faults import faults, is_fatal
 
@@ -133,6 +136,7 @@ class Link:
         "_direct",
         "_has_called",
         "_held_bytes",
+        "_hosts",
         "_http",
         "_is_sending",
         "_peer",
@@ -161,6 +165,7 @@ class Link:
         http: Http | None,
         tasks: Tasks,
         dialect: Dialect,
+        hosts: OwnHosts,
     ) -> None:
         """``direct`` has, by path, the methods that run without a task."""
         self.wire: Final = wire
@@ -184,6 +189,7 @@ class Link:
         """The caller of the last call."""
         self._direct: Final = direct
         self._http: Final = http
+        self._hosts: Final = hosts
         self._tasks: Final = tasks
         self._plain: PlainHttp | None = None
         """The HTTP/1 state of the connection; None unless the client speaks HTTP/1."""
@@ -270,7 +276,7 @@ class Link:
         try:
             return self.connection.receive(data, self.last_received_s)
         except NotHttp2 as not_http2:
-            self._plain = PlainHttp(not self.dialect.no_http)
+            self._plain = PlainHttp(self._may_upgrade)
             self._plain.receive(not_http2.data)
             return []
 
@@ -428,10 +434,24 @@ class Link:
                 self._tasks.begin(self, call, None, False)
         self.connection.needing_leader.clear()
 
+    def _find_origin_objection(self, request: Request) -> str:
+        """Returns why a request is refused as one of another site's web page, or an empty string. Calls of
+        gRPC need no check: a browser would first ask for permission with a plain request."""
+        origin, host = request.get(b"origin"), request.get(b":authority") or request.get(b"host")
+        if not origin:
+            return ""
+        uses_tls = self._peer.caller.uses_tls
+        return self._hosts.find_objection(origin.decode("latin-1"), host.decode("latin-1"), uses_tls)
+
+    def _may_upgrade(self, request: Request) -> bool:
+        return not self.dialect.no_http and not self._find_origin_objection(request)
+
     def _begin_plain(self, call: Call, piece: bytes, is_end: bool) -> None:
         method = call.request.method.decode("latin-1")
         if self.dialect.no_http:
             status, body = 415, self.dialect.no_http
+        elif objection := self._find_origin_objection(call.request):
+            status, body = 403, json.dumps({"error": objection}).encode()
         elif method == "POST":
             self._tasks.begin_plain(self, call, piece, is_end)
             return

@@ -24,6 +24,7 @@ stops reading from the connection."""
 STEPS_PER_SLICE: Final = 128
 """The number of chunks, frames and other parser events that are handled before the node does other work."""
 _FED_BYTES: Final = 8 * 1024
+_PASSED_HEADERS: Final = (b"authorization", b"host", b"origin")
 _ORIGIN: Final = re.compile(rb"\Ahttps?://[^/?]*/?", re.IGNORECASE)
 """Matches the scheme and host at the start of a request target in absolute form, which proxies send."""
 
@@ -56,8 +57,10 @@ class PlainHttp:
     :class:`~quorate.shards.frontends.grpc.link.Carrier`.
     """
 
-    def __init__(self, has_sockets: bool = True) -> None:
-        self._has_sockets: Final = has_sockets
+    def __init__(self, may_upgrade: Callable[[Request], bool] | None = None) -> None:
+        """``may_upgrade`` says whether a request may open a WebSocket; by default, each may. Other requests
+        for a WebSocket become plain calls, which the caller must refuse."""
+        self._may_upgrade: Final = may_upgrade
         self._http = _new_parser()
         self._is_before_request = True
         """Whether the parser has received no part of the next request yet."""
@@ -184,8 +187,7 @@ class PlainHttp:
             value for name, value in request.headers if name == b"connection"
         )
         path = _ORIGIN.sub(b"/", request.target)
-        may_upgrade = self._has_sockets and request.method == b"GET" and path.startswith(b"/v3")
-        is_socket = may_upgrade and wants_socket(request_headers)
+        is_socket = request.method == b"GET" and path.startswith(b"/v3") and wants_socket(request_headers)
         headers = [
             (b":method", b"POST" if is_socket else request.method),
             (b":scheme", b"http"),
@@ -194,11 +196,11 @@ class PlainHttp:
         if is_socket:
             headers.append((b"authorization", token_of(request_headers)))
         for name, value in request_headers.items():
-            if name == b"authorization" or name.startswith(PLAIN_PREFIX):
+            if name in _PASSED_HEADERS or name.startswith(PLAIN_PREFIX):
                 headers.append((name, value))
         call = Call(0, Request(headers))
         self.call, self.has_request = call, True
-        if is_socket:
+        if is_socket and (self._may_upgrade is None or self._may_upgrade(call.request)):
             self._upgrade(call, request_headers, events)
         elif self._http.they_are_waiting_for_100_continue:
             self._send(h11.InformationalResponse(status_code=100, headers=[]))

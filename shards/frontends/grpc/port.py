@@ -7,7 +7,7 @@ fails, nothing else is affected.
 from __future__ import annotations
 
 import math
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, NoReturn
 
@@ -23,6 +23,7 @@ from quorate.shards.engine.access.standing import Denial
 from quorate.shards.frontends.gate.connection_limits import UNREAD_S
 from quorate.shards.frontends.gate.door import Door, Entrance, Visit
 from quorate.shards.frontends.gate.gate import Denied
+from quorate.shards.frontends.gate.host_names import OwnHosts
 from quorate.shards.frontends.grpc.call_limits import CallLimits
 from quorate.shards.frontends.grpc.calls import Failure, Peer, failure_in
 from quorate.shards.frontends.grpc.dialect import Dialect
@@ -93,10 +94,12 @@ class Port:
         poller: Poller | None = None,
         transfer: Transfer = SYSTEM,
         unread_s: float = UNREAD_S,
+        hosts: Sequence[str] = (),
     ) -> None:
         """``unary``, ``streaming`` and ``direct`` map method paths to handlers, with paths such as
         ``b"/package.Service/Put"``. The gate's credentials should offer the protocol ``h2``. ``poller`` polls
-        the connections."""
+        the connections. ``hosts`` has the names of this host."""
+        self._hosts: Final = OwnHosts(hosts)
         self.door: Final = door
         self._unary: Final = unary
         self._streaming: Final = streaming
@@ -421,6 +424,7 @@ class Port:
             http=self._http,
             tasks=self,
             dialect=self._dialect,
+            hosts=self._hosts,
         )
         self._next_connection += 1
         self._open[link] = _Client(link, visit, stream)

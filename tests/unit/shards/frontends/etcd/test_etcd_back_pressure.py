@@ -14,6 +14,7 @@ from quorate.shards.engine.access.audit import Caller
 from quorate.shards.frontends.etcd.gateway import ETCD
 from quorate.shards.frontends.etcd.wire.messages import decode, encode
 from quorate.shards.frontends.etcd.wire.weights import PARTS_MAX, UNBOUNDED, RequestCost, check_parts
+from quorate.shards.frontends.gate.host_names import OwnHosts
 from quorate.shards.frontends.grpc.call_limits import LARGE_READS_MAX
 from quorate.shards.frontends.grpc.calls import Failure, Peer
 from quorate.shards.frontends.grpc.link import SLICE_BYTES, Link
@@ -128,7 +129,7 @@ def test_a_large_answer_is_sent_in_slices_however_fast_its_client_reads() -> Non
             self.later += 1
 
     around: Any = Surroundings()
-    link = Link(around, Caller(""), 0, {RANGE: Ranges.direct}, None, around, ETCD)
+    link = Link(around, Caller(""), 0, {RANGE: Ranges.direct}, None, around, ETCD, OwnHosts())
     link.admit()
     client = GrpcClient(window=1 << 30)
     client.http.increment_flow_control_window(1 << 30)

@@ -15,6 +15,7 @@ import wsproto
 from wsproto import events
 
 from quorate.shards.frontends.etcd.wire.messages import CLASSES, decode, encode
+from quorate.shards.frontends.gate.host_names import OwnHosts
 from quorate.shards.frontends.grpc.calls import Failure, Peer
 from quorate.shards.frontends.grpc.methods import Exchange
 from quorate.shards.frontends.grpc.wire.status import Status
@@ -262,3 +263,51 @@ async def test_a_faulty_handshake_of_a_socket_is_refused() -> None:
         stream = await stage.connect()
         await stream.send_all(b"GET /v3/watch HTTP/1.1\r\nhost: x\r\nupgrade: websocket\r\n\r\n")
         assert (await stream.receive_some()).startswith(b"HTTP/1.1 400 ")
+
+
+async def status_of(carrier: Any, stream: trio.SocketStream, origin: bytes) -> int:
+    """Asks for a watch at the host ``x``."""
+    client, headers = carrier(stream), [(b"origin", origin)]
+    if carrier is Socket:
+        await client.tell(events.Request("x", "/v3/watch", extra_headers=headers))
+        return int(getattr(await client.event(), "status_code", 200))
+    await client.begin("/v3/watch", headers)
+    await client.send(watch(b"key"))
+    await client.next()
+    return int(client.status)
+
+
+@all_carriers
+@pytest.mark.parametrize(
+    ("origin", "own_name", "status"),
+    [
+        (b"http://X", "x", 200),
+        (b"http://x", "n1", 403),  # The page's own name points to the node.
+        (b"https://site.example", "x", 403),
+        (b"http://x:8080", "x", 403),
+        (b"null", "x", 403),
+    ],
+)
+async def test_a_web_page_of_another_site_reaches_no_method(
+    carrier: Any, origin: bytes, own_name: str, status: int
+) -> None:
+    keys = Keys()
+    async with serving(streaming={b"/etcdserverpb.Watch/Watch": keys.watch}, hosts=[own_name]) as stage:
+        assert await status_of(carrier, await stage.connect(), origin) == status
+        assert status == 200 or not keys.peers
+
+
+@pytest.mark.parametrize(
+    ("host", "uses_tls", "is_served"),
+    [
+        ("127.0.0.1:2379", False, True),
+        ("[::1]:2379", False, True),
+        ("localhost:2379", False, True),
+        ("balancer:2379", False, False),
+        ("balancer:2379", True, True),
+    ],
+)
+def test_a_library_may_send_the_nodes_address_as_its_origin(
+    host: str, uses_tls: bool, is_served: bool
+) -> None:
+    assert (not OwnHosts().find_objection(f"http://{host}", host, uses_tls)) == is_served
