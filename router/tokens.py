@@ -32,6 +32,8 @@ PLAINTEXT: Final = "QUORATE_PLAINTEXT_TOKEN"
 TOKEN_BYTES_MAX: Final = 200
 _BEARER: Final = b"bearer "
 TOKEN_PREFIX: Final = "quorate"
+_WELL_FORMED: Final = re.compile(r"quorate_[a-z0-9]+_[a-z0-9]+")
+"""The only text that a client sends as a token. The clients in Go and Java have the same pattern."""
 _FINGERPRINT_PREFIX: Final = b"sha"
 _MARKED_SALT: Final = re.compile(r"\$c2hh[A-Za-z0-9+/]{40}\$")
 """Matches a fingerprint that serves as the salt of a stored hash: ``_FINGERPRINT_PREFIX`` and 30 bytes, in
@@ -103,15 +105,16 @@ class TokenSource:
     def _read(self, *, waits: bool = False) -> str:
         token = self._token
         if isinstance(token, Path):
-            source_name = str(token)
+            source_name = redact_secrets(str(token))  # The token itself may stand in place of its file.
             try:
-                token_text = decode_text(read_small(source_name, waits=waits)).strip()
+                token_text = decode_text(read_small(str(token), waits=waits)).strip()
             except (OSError, UnicodeDecodeError) as error:
                 reason = (getattr(error, "strerror", None) or "not a text").lower()
-                raise ValueError(f"cannot read the token file {source_name}: {reason}") from error
+                # The cause has the path or the content.
+                raise ValueError(f"cannot read the token file {source_name}: {reason}") from None
         else:
             source_name, token_text = "the text given", token.strip()
-        if not split_token(token_text)[0] or not token_text.isascii():
+        if len(token_text) > TOKEN_BYTES_MAX or not _WELL_FORMED.fullmatch(token_text):
             raise ValueError(f"{source_name} is no token: `quorate token create` makes one, quorate_…_…")
         return token_text
 

@@ -322,11 +322,3 @@ func TestAFailedServiceEndsWritesButNoReadOrWatch(t *testing.T) {
 		})
 	}
 }
-
-func TestAnEmptyTokenFileIsRefused(t *testing.T) {
-	var r route
-	file := t.TempDir() + "/token"
-	is(t, os.WriteFile(file, []byte("\n"), 0o600), nil)
-	is(t, r.parse("quorate+grpc://127.0.0.1:1?token_file="+file), nil)
-	is(t, errorOf(r.headers()), ErrInvalidArgument)
-}

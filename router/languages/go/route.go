@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	secure "crypto/rand"
+	"errors"
+	"io/fs"
 	"math"
 	"net"
 	"net/url"
@@ -50,6 +52,8 @@ func (r *route) parse(text string) (err error) {
 		return invalid("the URL is malformed, or has a user")
 	case r.TLS != nil && !r.hasTLS:
 		return invalid("Config.TLS needs a URL that begins with quorates+grpc://")
+	case r.Token != "" && !isToken(strings.TrimSpace(r.Token)):
+		return noToken("Config.Token")
 	case r.isDirect:
 		for name := range r.query {
 			if name != "token_file" && !(r.hasTLS && slices.Contains([]string{"ca", "cert", "key"}, name)) {
@@ -104,23 +108,46 @@ func (r *route) endpoints(ctx context.Context, failed endpoint) ([]endpoint, err
 }
 
 // headers reads the token, and returns the headers for all calls of a new connection.
-func (r *route) headers() (_ metadata.MD, err error) {
+func (r *route) headers() (metadata.MD, error) {
 	headers := metadata.Pairs(affinity, secure.Text())
-	bearer := []byte(r.bearer)
-	if r.bearer == "" && r.bearerFile != "" {
-		bearer, err = readFile(r.bearerFile)
-		if err == nil && r.isDirect && strings.TrimSpace(string(bearer)) == "" {
-			// Without a token, the client would act as the user of its certificate.
-			return nil, invalid("%s is empty: `quorate token create` makes a token", r.bearerFile)
+	bearer, source := r.bearer, "the text given"
+	if bearer == "" && r.bearerFile == "" {
+		return headers, nil
+	} else if bearer == "" {
+		// The token itself may stand in place of its file.
+		source = tokenSecret.ReplaceAllString(r.bearerFile, "$1…")
+		content, err := readFile(r.bearerFile)
+		if pathError, ok := errors.AsType[*fs.PathError](err); ok {
+			pathError.Path = source
 		}
+		if err != nil {
+			return nil, unreadableCredentials(err)
+		}
+		bearer = string(content)
 	}
-	if err != nil {
-		return nil, unreadableCredentials(err)
+	if bearer = strings.TrimSpace(bearer); r.isDirect && !isToken(bearer) {
+		return nil, noToken(source)
+	} else if !printable.MatchString(bearer) {
+		return nil, invalid("%s is no secret of a proxy, which is one line of ASCII", source)
 	}
-	if text := strings.TrimSpace(string(bearer)); text != "" {
-		headers.Set(authorization, "Bearer "+text)
-	}
+	headers.Set(authorization, "Bearer "+bearer)
 	return headers, nil
+}
+
+const tokenBytesMax = 200
+
+var (
+	tokenPattern = regexp.MustCompile("^quorate_[a-z0-9]+_[a-z0-9]+$")
+	tokenSecret  = regexp.MustCompile("(quorate_[a-z0-9]{12}_)[a-z0-9]+")
+	printable    = regexp.MustCompile("^[ -~]+$")
+)
+
+// isToken reports whether a client may send the text as a token. A client whose token is lost on its way
+// would act as the user of its certificate.
+func isToken(text string) bool { return len(text) <= tokenBytesMax && tokenPattern.MatchString(text) }
+
+func noToken(source string) *Error {
+	return invalid("%s is no token: `quorate token create` makes one, quorate_…_…", source)
 }
 
 func unreadableCredentials(cause error) *Error {

@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 import os
+import traceback
 from pathlib import Path
 
 import pytest
 
 import quorate
+import quorate.blocking
+from quorate.ops.cli.app import run
 from quorate.primitives.errors import PermissionDenied
 from quorate.router.tokens import PLAINTEXT, TOKEN, TOKEN_FILE, find_token, is_loopback, split_token
+from tests.helpers.devprocess import free_port
+from tests.helpers.malformed_tokens import MALFORMED, SECRET, WELL_FORMED
 
 ONE, OTHER = "quorate_abcd_2345", "quorate_efgh_6789"
 FAR, HERE = "192.0.2.1:7400", "127.0.0.1:7400"
@@ -90,7 +95,34 @@ def test_an_argument_wins_over_variables(monkeypatch: pytest.MonkeyPatch, tmp_pa
     assert [source and source.token_for(HERE) for source in found] == [OTHER, ONE, OTHER]
 
 
-def test_a_wrong_token_is_refused_at_once_and_not_shown() -> None:
-    with pytest.raises(ValueError, match="no token") as refused:
-        quorate.connect("quorate://127.0.0.1", token="hunter2")
-    assert "hunter2" not in str(refused.value)
+@pytest.mark.parametrize("case", [*MALFORMED, "in place of its file"])
+def test_each_client_refuses_a_malformed_token_and_does_not_show_it(
+    case: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    url, file = f"quorate://127.0.0.1:{free_port(1)}", tmp_path / WELL_FORMED
+    tokens: list[str | Path] = [file]
+    if case in MALFORMED:
+        file = tmp_path / "token"
+        file.write_text(MALFORMED[case], "utf-8")
+        tokens = [file, MALFORMED[case]]
+    for connect in (quorate.connect, quorate.blocking.connect):
+        for token in tokens:
+            with pytest.raises(ValueError, match=r"is no token|cannot read the token file") as refused:
+                connect(url, token=token)
+            assert SECRET not in "".join(traceback.format_exception(refused.value))
+    assert run(["status", "--url", url, "--token-file", str(file)]) == 2
+    monkeypatch.setenv(*((TOKEN, MALFORMED[case]) if case in MALFORMED else (TOKEN_FILE, str(file))))
+    assert run(["status", "--url", url]) == 2
+    assert SECRET not in "".join(capsys.readouterr())
+
+
+@pytest.mark.parametrize("case", MALFORMED)
+def test_a_file_that_becomes_malformed_opens_no_connection(case: str, tmp_path: Path) -> None:
+    file = tmp_path / "token"
+    file.write_text(WELL_FORMED)
+    source = find_token(file, has_tls=False)
+    assert source is not None
+    file.write_text(MALFORMED[case], "utf-8")
+    with pytest.raises(PermissionDenied, match="is no token") as refused:
+        source.token_for(HERE)
+    assert SECRET not in "".join(traceback.format_exception(refused.value))

@@ -8,7 +8,7 @@ import io.grpc.ManagedChannel;
 import java.io.IOException;
 import java.net.InetAddress;
 import java.net.URLDecoder;
-import java.nio.file.FileSystemException;
+import java.nio.file.InvalidPathException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashMap;
@@ -26,6 +26,9 @@ final class Endpoints {
 
     private static final Pattern URL =
         Pattern.compile("quorate(s)?(\\+grpc)?://([^/?#@]+)(?:/([^?]*?)/?)?(?:\\?([^#]*))?");
+    private static final Pattern TOKEN = Pattern.compile("quorate_[a-z0-9]+_[a-z0-9]+");
+    private static final Pattern TOKEN_SECRET = Pattern.compile("(quorate_[a-z0-9]{12}_)[a-z0-9]+");
+    private static final int TOKEN_BYTES_MAX = 200;
     final String namespace;
     private final List<String> addresses = new ArrayList<>();
     private final Map<String, String> files = new HashMap<>();
@@ -48,13 +51,15 @@ final class Endpoints {
         String path = urlDecode(Objects.toString(parts.group(4), "")
             .replaceAll("%(?!\\p{XDigit}{2})", "%25").replace("+", "%2B"));
         namespace = settings.namespace != null || path.isEmpty() ? settings.namespace : path;
+        if (settings.token != null) requireToken(settings.token.strip(), "the builder's token");
         isDirect = parts.group(2) != null;
         hasTls = isDirect && parts.group(1) != null;
         if (isDirect) {
             addresses.addAll(List.of(parts.group(3).split(",", -1)));
             if (parts.group(5) != null) List.of(parts.group(5).split("&")).forEach(this::parseOption);
-            secret = files.containsKey("token_file")
-                ? settings.token : setting(settings.token, "QUORATE_TOKEN");
+            String token = settings.token != null || files.containsKey("token_file")
+                ? settings.token : System.getenv("QUORATE_TOKEN");
+            secret = token == null || token.isEmpty() ? null : token.strip();
             secretFile = setting(files.get("token_file"), "QUORATE_TOKEN_FILE");
         } else {
             if (proxy != null) addresses.add(proxy);
@@ -103,32 +108,52 @@ final class Endpoints {
     Connection connect(Threads threads, Address wanted) {
         try {
             var address = child == null ? wanted : new Address(child.address(), null);
-            String bearer = secret != null || secretFile == null ? secret : readSecret();
-            if (isDirect && "".equals(bearer)) {
-                throw QuorateException.invalid(
-                    secretFile + " is empty: `quorate token create` makes a token");
-            }
+            String bearer = bearer();
             return dial(threads, address, bearer, UUID.randomUUID().toString(), null);
-        } catch (FileSystemException error) {
-            throw QuorateException.invalid("the credentials cannot be read: " + error).because(error);
         } catch (IOException error) {
             throw new UnavailableException(error.toString(), Retry.SAFE).because(error);
         }
     }
 
-    private String readSecret() throws IOException { return new String(Tls.read(secretFile), UTF_8).strip(); }
+    /** Returns the token, or the proxy's secret; null if there is none. May block. */
+    private String bearer() {
+        if (secret == null && secretFile == null) return null;
+        String text = secret, source = "the text given";
+        if (text == null) {
+            // The token itself may stand in place of its file, so the error has no cause with that name.
+            source = TOKEN_SECRET.matcher(secretFile).replaceAll("$1...");
+            try {
+                text = new String(Tls.read(secretFile), UTF_8).strip();
+            } catch (IOException | InvalidPathException error) {
+                throw QuorateException.invalid(
+                    "the credentials cannot be read: " + error.toString().replace(secretFile, source));
+            }
+        }
+        // gRPC would log any other header, and make the call without it.
+        if (isDirect) {
+            requireToken(text, source);
+        } else if (!text.matches("[ -~]+")) {
+            throw QuorateException.invalid(source + " is no secret of a proxy, which is one line of ASCII");
+        }
+        return text;
+    }
+
+    private static void requireToken(String text, String source) {
+        if (text.length() > TOKEN_BYTES_MAX || !TOKEN.matcher(text).matches()) {
+            throw QuorateException.invalid(source + " is no token: `quorate token create` makes one");
+        }
+    }
 
     boolean hasTokenFile() { return isDirect && secret == null && secretFile != null; }
 
     /**
-     * Whether the token file now has a different token. May block. An unreadable or empty file counts as
+     * Whether the token file now has a different token. May block. An unreadable or malformed file counts as
      * unchanged: the next connection reports that problem.
      */
     boolean hasNewToken(Connection current) {
         try {
-            String token = readSecret();
-            return !token.isEmpty() && !token.equals(current.secret());
-        } catch (IOException unreadable) {
+            return !bearer().equals(current.secret());
+        } catch (InvalidArgumentException unusable) {
             return false;
         }
     }
