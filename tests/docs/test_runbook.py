@@ -6,6 +6,7 @@ import json
 import re
 import shutil
 import subprocess
+from pathlib import Path
 
 import pytest
 import yaml
@@ -16,15 +17,16 @@ from tests.helpers.devprocess import ROOT
 RULES = ROOT / "ops" / "deploy" / "prometheus" / "quorate.rules.yaml"
 RULE_TESTS = RULES.with_name("quorate.tests.yaml")
 DASHBOARD = ROOT / "ops" / "deploy" / "grafana" / "quorate.json"
+CLUSTER = "quorate_cluster"
 LABELS = {
-    PREFIX + family.name: {*family.labels, "instance", "job", "namespace"}
+    PREFIX + family.name: {*family.labels, "instance", "job", "namespace", CLUSTER}
     for family in (*FAMILIES, *DATABASE_FAMILIES)
 }
 
 
 def check(expression: str) -> None:
     """Fails for a metric that no node has, and for a label that the metric does not have."""
-    for name, selector in re.findall(r"\b(quorate_\w+)(?:\{(.*?)\})?", expression):
+    for name, selector in re.findall(rf"\b(?!{CLUSTER}\b)(quorate_\w+)(?:\{{(.*?)\}})?", expression):
         labels = LABELS[name.removesuffix("_bucket")]
         assert set(re.findall(r"(\w+)\s*=", selector)) <= labels, expression
     lists = re.findall(r"\b(?:by|without) \((.*?)\)", expression)
@@ -65,6 +67,39 @@ def test_prometheus_accepts_the_alerts_and_each_fires() -> None:
             ["promtool", action, "rules", str(file)], capture_output=True, text=True, check=False
         )
         assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_each_panel_and_query_of_the_manual_reads_one_cluster() -> None:
+    panels = json.loads(DASHBOARD.read_text(encoding="utf-8"))["panels"]
+    queries = [target["expr"] for panel in panels for target in panel["targets"]]
+    manual = (ROOT / "docs" / "run" / "monitor.md").read_text(encoding="utf-8")
+    [for_autoscalers] = re.findall(r"```text\n(sum\(.*?)```", manual, re.DOTALL)
+    for query in (*queries, for_autoscalers):
+        for selector in re.findall(r"\b(?:quorate|process)_\w+(\{[^}]*\})?", query):
+            assert f'{CLUSTER}="' in selector, query
+
+
+@pytest.mark.skipif(shutil.which("promtool") is None, reason="promtool is not installed")
+def test_each_alert_fires_for_each_of_two_clusters_that_differ_only_in_their_label(tmp_path: Path) -> None:
+    tests = yaml.safe_load(RULE_TESTS.read_text(encoding="utf-8"))
+    # The series of cron jobs come from Kubernetes, and the alert names the cron job.
+    tests["tests"] = [test for test in tests["tests"] if "kube_" not in str(test["input_series"])]
+    for test in tests["tests"]:
+        test["input_series"] = [
+            one | {"series": one["series"].replace("{", f'{{{CLUSTER}="{name}",', 1)}
+            for one in test["input_series"]
+            for name in "ab"
+        ]
+        for moment in test["alert_rule_test"]:
+            moment["exp_alerts"] = [
+                one | {"exp_labels": one["exp_labels"] | {CLUSTER: name}}
+                for one in moment["exp_alerts"]
+                for name in "ab"
+            ]
+    file = tmp_path / "tests.yaml"
+    file.write_text(json.dumps(tests | {"rule_files": [str(RULES)]}))
+    done = subprocess.run(["promtool", "test", "rules", file], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
 
 
 @pytest.mark.skipif(shutil.which("amtool") is None, reason="amtool is not installed")

@@ -1,7 +1,7 @@
 # An example for Alertmanager: critical alerts reach the person on call, the others a channel. Put your receivers here.
 route:
   receiver: channel
-  group_by: [alertname]
+  group_by: [alertname, quorate_cluster]
   routes:
     - matchers: [severity="critical"]
       receiver: on-call

@@ -1,5 +1,6 @@
 # Alerts for Quorate. Load them with `rule_files` in prometheus.yml. docs/runbook.md says what to do about each.
 # They expect the scrape job "quorate": change job="quorate" here if yours has another name.
+# The targets' label "quorate_cluster" tells clusters apart. The Helm chart sets it.
 groups:
   - name: quorate
     rules:
@@ -10,9 +11,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is not responding"
           runbook: docs/runbook.md#quoratenodedown
-      # Prometheus drops the targets of deleted pods, so QuorateNodeDown does not fire for them.
+      # Prometheus drops the targets of deleted pods, so QuorateNodeDown does not fire for them. Beside other
+      # clusters, this one fires for an hour, since the cluster may have been removed on purpose.
       - alert: QuorateNoNodes
-        expr: absent(up{job="quorate"})
+        expr: >-
+          (group by (quorate_cluster, job) (last_over_time(up{job="quorate",quorate_cluster!=""}[1h]))
+          unless group by (quorate_cluster, job) (up{job="quorate"}))
+          or on () absent(up{job="quorate"})
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -20,7 +25,7 @@ groups:
           runbook: docs/runbook.md#quoratenonodes
       # The verdict and the advice of `quorate status`. The alerts below it need no leader of group 0.
       - alert: QuorateNeedsAttention
-        expr: max by (job, namespace, problem, advice) (quorate_health_problem{weight!="info"}) > 0
+        expr: max by (quorate_cluster, job, namespace, problem, advice) (quorate_health_problem{weight!="info"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -41,7 +46,7 @@ groups:
           summary: "{{ $value }} groups on {{ $labels.instance }} have no leader, so their calls wait"
           runbook: docs/runbook.md#quorategroupswithoutleader
       - alert: QuorateReservationStuck
-        expr: sum by (job, namespace, waits_for) (quorate_stuck_reservations) > 0
+        expr: sum by (quorate_cluster, job, namespace, waits_for) (quorate_stuck_reservations) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -69,14 +74,14 @@ groups:
           runbook: docs/runbook.md#quoratereplicationlag
       - alert: QuorateSlowCalls
         expr: >-
-          histogram_quantile(0.99, sum by (instance, le) (rate(quorate_call_duration_seconds_bucket[5m]))) > 0.25
+          histogram_quantile(0.99, sum by (quorate_cluster, instance, le) (rate(quorate_call_duration_seconds_bucket[5m]))) > 0.25
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "1 % of the calls at {{ $labels.instance }} take longer than 250 ms"
           runbook: docs/runbook.md#quorateslowcalls
       - alert: QuorateOverloaded
-        expr: sum by (instance) (rate(quorate_refusals_total{reason="overloaded"}[5m])) > 0
+        expr: sum by (quorate_cluster, instance) (rate(quorate_refusals_total{reason="overloaded"}[5m])) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -126,15 +131,15 @@ groups:
       # It fires for 15 minutes. The second half is for a queue that has had dead letters from its first scrape on.
       - alert: QuorateNewDeadLetters
         expr: >-
-          max by (job, namespace, together, prefix, queue) (quorate_work_queue_tasks{state="dead"}) > min by (job, namespace, together, prefix, queue) (min_over_time(quorate_work_queue_tasks{state="dead"}[15m]))
-          or max by (job, namespace, together, prefix, queue) (quorate_work_queue_tasks{state="dead"}) > 0
-          unless max by (job, namespace, together, prefix, queue) (last_over_time(quorate_work_queue_tasks{state="dead"}[1d] offset 15m))
+          max by (quorate_cluster, job, namespace, together, prefix, queue) (quorate_work_queue_tasks{state="dead"}) > min by (quorate_cluster, job, namespace, together, prefix, queue) (min_over_time(quorate_work_queue_tasks{state="dead"}[15m]))
+          or max by (quorate_cluster, job, namespace, together, prefix, queue) (quorate_work_queue_tasks{state="dead"}) > 0
+          unless max by (quorate_cluster, job, namespace, together, prefix, queue) (last_over_time(quorate_work_queue_tasks{state="dead"}[1d] offset 15m))
         labels: {severity: warning}
         annotations:
           summary: 'the work queue "{{ $labels.queue }}" in the namespace "{{ $labels.namespace }}" has new dead letters, {{ $value }} in all'
           runbook: docs/runbook.md#quoratenewdeadletters
       - alert: QuorateTasksWaiting
-        expr: max by (job, namespace, together, prefix, queue) (quorate_work_queue_oldest_ready_seconds) > 300
+        expr: max by (quorate_cluster, job, namespace, together, prefix, queue) (quorate_work_queue_oldest_ready_seconds) > 300
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -148,7 +153,7 @@ groups:
           summary: "{{ $labels.instance }} cannot write its audit log"
           runbook: docs/runbook.md#quorateauditfailing
       - alert: QuorateBackupFailing
-        expr: max(quorate_backup_failing) > 0
+        expr: max by (quorate_cluster) (quorate_backup_failing) > 0
         labels: {severity: warning}
         annotations:
           summary: "the last scheduled backup failed or is overdue"
@@ -177,13 +182,13 @@ groups:
           summary: "a state machine of your own is stopped on {{ $labels.instance }}"
           runbook: docs/runbook.md#quoratemachinestopped
       - alert: QuorateMachineCallsFailed
-        expr: max by (class) (max_over_time(quorate_machine_failed_calls[2m])) > 0
+        expr: max by (quorate_cluster, class) (max_over_time(quorate_machine_failed_calls[2m])) > 0
         labels: {severity: warning}
         annotations:
           summary: "a state machine of the class {{ $labels.class }} has failed timers or hooks"
           runbook: docs/runbook.md#quoratemachinecallsfailed
       - alert: QuorateReplicasDiffer
-        expr: max by (group, node) (max_over_time(quorate_replicas_differ[5m])) > 0
+        expr: max by (quorate_cluster, group, node) (max_over_time(quorate_replicas_differ[5m])) > 0
         labels: {severity: critical}
         annotations:
           summary: "the replica of group {{ $labels.group }} on {{ $labels.node }} differs from the others"
@@ -197,18 +202,18 @@ groups:
           summary: "a certificate in {{ $labels.file }} of {{ $labels.instance }} expires at {{ $value | humanizeTimestamp }}"
           runbook: docs/runbook.md#quoratecertificateends
       - alert: QuorateReleasesDiffer
-        expr: count by (namespace, cluster) (count by (namespace, cluster, version) (quorate_node_info)) > 1
+        expr: count by (quorate_cluster, namespace, cluster) (count by (quorate_cluster, namespace, cluster, version) (quorate_node_info)) > 1
         for: 1d
         labels: {severity: info}
         annotations:
           summary: "nodes run {{ $value }} different releases"
           runbook: docs/runbook.md#quoratereleasesdiffer
-  # For processes with --database. Give each such cluster a job or a label "namespace" of its own.
+  # For processes with --database.
   - name: quorate-postgres
     rules:
       - alert: QuorateNoActiveProcess
         expr: >-
-          max by (job, namespace) (quorate_database_role{role="active"} * ignoring (role) quorate_database_usable) == 0
+          max by (quorate_cluster, job, namespace) (quorate_database_role{role="active"} * ignoring (role) quorate_database_usable) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -259,7 +264,7 @@ groups:
           runbook: docs/runbook.md#quoratejournaltoolarge
       - alert: QuorateSlowCommits
         expr: >-
-          histogram_quantile(0.99, sum by (instance, le) (rate(quorate_database_commit_duration_seconds_bucket[5m]))) > 0.1
+          histogram_quantile(0.99, sum by (quorate_cluster, instance, le) (rate(quorate_database_commit_duration_seconds_bucket[5m]))) > 0.1
         for: 10m
         labels: {severity: warning}
         annotations:
