@@ -14,7 +14,7 @@ from typing import Any, Final
 from quorate.primitives.public import publish
 from quorate.router.small_files import read_small
 from quorate.router.tls.pem import diagnose_certificate, diagnose_key, parse_certificates
-from quorate.router.tls.revoked import Revoked, is_listed, merge_revoked, read_revoked
+from quorate.router.tls.revoked import Revoked, find_broken_chain, read_revoked
 from quorate.router.tls.x509 import Certificate, Origin
 
 ENVIRONMENT: Final = {"ca": "QUORATE_TLS_CA", "cert": "QUORATE_TLS_CERT", "key": "QUORATE_TLS_KEY"}
@@ -98,7 +98,9 @@ class Credentials:
         self.fault = ""
         """Why the current files on disk cannot be used. It is set when :meth:`refresh` raises that error, and
         empty otherwise."""
-        self.revoked: Revoked = {}
+        self.node_name = ""
+        """The name in this end's own certificate, if this end is a node."""
+        self.revoked: Revoked = frozenset()
         self._intermediates: Final[dict[tuple[bytes, bytes], frozenset[Origin]]] = {}
         """The intermediate CAs seen in TLS 1.2 handshakes, by the issuer's name and key id. A resumed TLS 1.2
         session no longer has its certificate chain."""
@@ -121,7 +123,7 @@ class Credentials:
         self.fault = ""
         try:
             # Apply the new revocation lists even if the other files turn out to be unusable.
-            self.revoked = merge_revoked(self.revoked, _load_revoked(self.files, waits=False))
+            self.revoked = self.revoked | _load_revoked(self.files, waits=False)
             for path in (self.files.cert, self.files.key):
                 if path is not None:
                     # Reject pipes and devices here: OpenSSL would block on a pipe, and read a device forever.
@@ -153,7 +155,12 @@ class Credentials:
             for_etcd.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_TICKET
         if self._check is not None:
             self._check(self.files)
-        self.revoked = _load_revoked(self.files, waits=True)
+        revoked = _load_revoked(self.files, waits=True)
+        if revoked:
+            _require_whole_chains(os.fspath(self.files.ca or ""), dialling, revoked)
+        if self.is_of_node and self.files.cert is not None and os.path.isfile(self.files.cert):
+            self.node_name = _read_name(os.fspath(self.files.cert))
+        self.revoked = revoked
         return dialling, accepting, for_clients, for_etcd
 
     def _new_client_facing_context(self) -> ssl.SSLContext:
@@ -196,9 +203,7 @@ class Credentials:
 
     def is_revoked(self, certificate: Certificate) -> bool:
         """Whether a certificate that TLS has accepted, or any intermediate CA in its chain, is revoked."""
-        if is_listed(certificate.origin(), self.revoked):
-            return True
-        return any(is_listed(one, self.revoked) for one in certificate.intermediates)
+        return certificate.origin() in self.revoked or not self.revoked.isdisjoint(certificate.intermediates)
 
 
 def _intermediates_of(tls: Any) -> frozenset[Origin]:
@@ -280,13 +285,34 @@ def _load_authorities(context: ssl.SSLContext, path: str) -> None:
 
 def _load_revoked(files: Tls, *, waits: bool) -> Revoked:
     if files.ca is None:
-        return {}
+        return frozenset()
     path = os.fspath(files.ca)
     content = read_file(path, waits=waits)
     try:
         return read_revoked(content)
     except ValueError as error:
         raise CertificateError(f"{path} cannot be used: {error}; copy the CA's file again") from error
+
+
+def _require_whole_chains(path: str, context: ssl.SSLContext, revoked: Revoked) -> None:
+    try:
+        authorities = [Certificate(encoded) for encoded in context.get_ca_certs(binary_form=True)]
+        orphan = find_broken_chain(authorities, revoked)
+    except ValueError as error:
+        raise CertificateError(f"{path} cannot be used: {error}; copy the CA's file again") from error
+    if orphan is not None:
+        raise CertificateError(
+            f"{path} lacks the issuer of the CA {orphan.name!r}, so its list of revoked certificates may not "
+            "reach that CA; add the rest of that CA's chain"
+        )
+
+
+def _read_name(path: str) -> str:
+    certificates = read_certificates(path)
+    try:
+        return Certificate(certificates[0] if certificates else b"").name
+    except ValueError as error:
+        raise CertificateError(f"{path} cannot be decoded: {error}") from error
 
 
 def _load_cert_and_key(context: ssl.SSLContext, cert: str, key: str | None) -> None:

@@ -29,13 +29,14 @@ class Signed:
         serial: int = 1,
         days: int = 99,
         names_key: bool = True,
+        cas_below: int | None = None,
     ) -> None:
         self.key, self.serial = ec.generate_private_key(ec.SECP256R1()), serial
         self.subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, name)])
         signer, now, public = by or self, datetime.now(UTC), self.key.public_key()
         dates = now - timedelta(days=2), now + timedelta(days=days)
         made = x509.CertificateBuilder(signer.subject, self.subject, public, serial, *dates)
-        made = made.add_extension(x509.BasicConstraints(not usage, None), critical=True)
+        made = made.add_extension(x509.BasicConstraints(not usage, cas_below), critical=True)
         more: list[x509.ExtensionType] = []
         if names_key:
             more.append(x509.SubjectKeyIdentifier.from_public_key(public))

@@ -54,22 +54,27 @@ def revoking(folder):
 
 @contextmanager
 def below_intermediates(folder):
-    """Yields URLs for a node below two intermediate CAs, which it does not show. The first has a list of
-    another CA with the lower one's name, which has the node's number. The second revokes the upper one. In
-    the third, the upper one revokes the lower one with a new key."""
+    """Yields URLs for a node below two intermediate CAs, which it does not show. Each comes with the reason
+    why clients refuse it, which is empty for the first."""
     root, port = Signed("root"), free_port(1)
     upper = Signed("upper", root, serial=2)
-    lower, previous = Signed("lower", upper, serial=1 << 63), Signed("lower", upper, serial=4)
+    lower, other_key = Signed("lower", upper, serial=1 << 63), Signed("lower", upper, serial=4)
     node = Signed("n1", lower, (SERVER, CLIENT))
     node.chain = node.pem
-    (folder / "spared").write_bytes(previous.pem + lower.pem + previous.revoking(node))
-    (folder / "revoked").write_bytes(root.pem + upper.pem + lower.pem + root.revoking(upper))
-    rekeyed = Signed("upper", root, serial=5)
-    (folder / "rekeyed").write_bytes(rekeyed.pem + lower.pem + rekeyed.revoking(lower))
+    rekeyed, sibling = Signed("upper", root, serial=5), Signed("sibling", upper, serial=6)
+    cases = {
+        "spared": (sibling.pem + lower.pem + sibling.revoking(node), ""),
+        "revoked": (root.pem + upper.pem + lower.pem + root.revoking(upper), REVOKED),
+        "rekeyed": (rekeyed.pem + lower.pem + rekeyed.revoking(lower), REVOKED),
+        "counted": (other_key.pem + lower.pem + other_key.revoking(node), REVOKED),
+        "broken": (root.pem + lower.pem + root.revoking(upper), "lacks the issuer of the CA"),
+    }
+    for name, (content, _) in cases.items():
+        (folder / name).write_bytes(content)
     with Dev("--tls", "--grpc", str(port), groups=1) as dev:
         files = dict(parse_qsl(dev.wait_for(r"ready: .*\?(\S+)")[1]))
         ca = Path(files["ca"])
         node.save(ca.with_name("n1"), ca.read_bytes() + lower.pem).ca.replace(ca)
         wait_until(lambda: ssl.get_server_certificate(("127.0.0.1", port)) == node.pem.decode())
         url = f"quorates+grpc://127.0.0.1:{port}?cert={files['cert']}&key={files['key']}&ca={folder}"
-        yield f"{url}/spared", f"{url}/revoked", f"{url}/rekeyed"
+        yield [(f"{url}/{name}", reason) for name, (_, reason) in cases.items()]

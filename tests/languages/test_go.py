@@ -11,7 +11,7 @@ import pytest
 import quorate.testing
 from tests.helpers.devprocess import environment
 from tests.languages.api import SECRET, proxy
-from tests.languages.revoking import REASONS, REVOKED, below_intermediates, revoking
+from tests.languages.revoking import REASONS, below_intermediates, revoking
 
 ROOT = Path(__file__).resolve().parents[2]
 CLIENT = ROOT / "router" / "languages" / "go"
@@ -64,9 +64,9 @@ def test_only_a_revoked_node_and_a_forged_list_are_refused(tmp_path, capfd):
 
 @pytest.mark.long("languages")
 def test_a_list_reaches_all_below_its_ca_and_nothing_else(tmp_path, capfd):
-    with below_intermediates(tmp_path) as (spared, *revoked):
+    with below_intermediates(tmp_path) as ((spared, _), *refused):
         go_test(spared, "-vet=off", "-run=WaitingTakes")
-        for url in revoked:
+        for url, reason in refused:
             with pytest.raises(subprocess.CalledProcessError):
                 go_test(url, "-vet=off", "-run=WaitingTakes")
-            assert REVOKED in capfd.readouterr().out
+            assert reason in capfd.readouterr().out

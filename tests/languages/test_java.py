@@ -17,7 +17,7 @@ from quorate.router.languages.schema import load, to_pascal_case
 from tests.helpers.devprocess import COMMAND, ROOT, Dev, environment, free_port
 from tests.helpers.waiting import GUARD_S
 from tests.languages.jvm import java, maven, needs_java
-from tests.languages.revoking import REASONS, REVOKED, below_intermediates, revoking
+from tests.languages.revoking import REASONS, below_intermediates, revoking
 
 pytestmark = [pytest.mark.cluster, needs_java]
 long = pytest.mark.long("languages")
@@ -169,8 +169,8 @@ def test_only_a_revoked_node_and_a_forged_list_are_refused(start, tmp_path, capf
 
 @long
 def test_a_list_reaches_all_below_its_ca_and_nothing_else(start, tmp_path, capfd):
-    with below_intermediates(tmp_path) as urls:
-        for code, url in zip((0, 1, 1), urls, strict=True):
-            with start("connects", url=url, code=code) as process:
+    with below_intermediates(tmp_path) as cases:
+        for url, reason in cases:
+            with start("connects", url=url, code=1 if reason else 0) as process:
                 process.wait()
-            assert (REVOKED in capfd.readouterr().err) == bool(code)
+            assert reason in capfd.readouterr().err

@@ -80,6 +80,12 @@ func trustCAs(config *tls.Config, file string) error {
 		return fmt.Errorf("%s has a list of revoked certificates that cannot be read; Go needs version 2, "+
 			"which `openssl ca -gencrl` writes if its configuration sets crlnumber", file)
 	}
+	for _, list := range lists {
+		if ca := brokenChain(list, cas); ca != nil {
+			return fmt.Errorf("%s lacks the issuer of the CA %q, so its list of revoked certificates may not "+
+				"reach that CA; add the rest of that CA's chain", file, ca.Subject.CommonName)
+		}
+	}
 	config.VerifyConnection = func(state tls.ConnectionState) error {
 		chain := slices.Concat(state.VerifiedChains...)
 		// A verified chain may end at any CA in the file, even one whose issuer is revoked. So add those
@@ -101,14 +107,40 @@ func trustCAs(config *tls.Config, file string) error {
 	return nil
 }
 
-// A serial number with more bits than this is random. It identifies one certificate, even if its CA has
-// several keys.
-const sequentialSerialBits = 40
+// brokenChain returns a CA whose issuer is not among cas, if the list may revoke that issuer or a CA above
+// it. TLS trusts such a CA without a look at its chain.
+func brokenChain(list *x509.RevocationList, cas []*x509.Certificate) *x509.Certificate {
+	mayHaveTwoCAsBelow := func(ca *x509.Certificate) bool {
+		return isSameName(ca.Subject, list.Issuer) && !ca.MaxPathLenZero && ca.MaxPathLen != 1
+	}
+	if len(list.RevokedCertificateEntries) == 0 || !slices.ContainsFunc(cas, mayHaveTwoCAsBelow) {
+		return nil
+	}
+	above := []pkix.Name{list.Issuer}
+	isAbove := func(name pkix.Name) bool {
+		return slices.ContainsFunc(above, func(other pkix.Name) bool { return isSameName(name, other) })
+	}
+	for range cas {
+		for _, ca := range cas {
+			if isAbove(ca.Subject) && !isAbove(ca.Issuer) {
+				above = append(above, ca.Issuer)
+			}
+		}
+	}
+	for _, ca := range cas {
+		issuesIt := func(other *x509.Certificate) bool { return hasIssued(other, ca) }
+		if !isAbove(ca.Issuer) && !slices.ContainsFunc(cas, issuesIt) {
+			return ca
+		}
+	}
+	return nil
+}
 
 // checkCRL fails if the revocation list revokes a certificate of the chain. It also fails if the CA has not
-// signed the list, since a revoked certificate may then be missing from it.
+// signed the list, since a revoked certificate may then be missing from it. The list applies to every
+// CA with its issuer's name, because a CA that has changed its key signs its lists with the new one.
 func checkCRL(list *x509.RevocationList, chain, cas []*x509.Certificate, file string) error {
-	signer := slices.IndexFunc(cas, func(ca *x509.Certificate) bool {
+	isSigned := slices.ContainsFunc(cas, func(ca *x509.Certificate) bool {
 		return isSameName(ca.Subject, list.Issuer) &&
 			ca.CheckSignature(list.SignatureAlgorithm, list.RawTBSRevocationList, list.Signature) == nil
 	})
@@ -118,12 +150,10 @@ func checkCRL(list *x509.RevocationList, chain, cas []*x509.Certificate, file st
 		}
 		if !isSameName(cert.Issuer, list.Issuer) {
 			continue
-		} else if signer < 0 {
+		} else if !isSigned {
 			return fmt.Errorf("%s has a list of revoked certificates that its CA has not signed; copy it anew",
 				file)
-		} else if slices.ContainsFunc(list.RevokedCertificateEntries, revokesCert) &&
-			(hasIssued(cas[signer], cert) || cert.SerialNumber.BitLen() > sequentialSerialBits) &&
-			!hasIssued(cert, cert) {
+		} else if slices.ContainsFunc(list.RevokedCertificateEntries, revokesCert) && !hasIssued(cert, cert) {
 			return errors.New("the node's certificate was revoked")
 		}
 	}

@@ -45,6 +45,9 @@ class Caller(NamedTuple):
     """Whether the caller stays connected after its token becomes invalid. This is set for the node's internal
     client of a gRPC session. That session checks the token itself, and still needs the client to get the
     results of its last calls."""
+    may_be_client: bool = False
+    """Whether the caller is trusted only for its certificate's key usage, and the name in that certificate is
+    not the one in this node's own. Many CAs give a client's certificate the usage of a node's."""
 
 
 UNKNOWN_CALLER: Final = Caller("unknown")

@@ -61,6 +61,8 @@ def needs_user(access: Access, caller: Caller) -> bool:
 def find_denial(access: Access, caller: Caller, *, has_expired: bool = False) -> Denial | None:
     """Returns why an identified caller is refused, or None if it is served. ``has_expired`` says whether the
     caller's token has expired."""
+    if caller.may_be_client and access.is_on:
+        return _find_usage_denial(access, caller.user)
     if caller.is_trusted or not needs_user(access, caller):
         return None
     if caller.token:
@@ -79,6 +81,17 @@ def find_denial(access: Access, caller: Caller, *, has_expired: bool = False) ->
     if not caller.user:
         return NO_USER
     return Denial(Cause.USER, f"there is no user {caller.user}; `quorate user set` creates one")
+
+
+def _find_usage_denial(access: Access, name: str) -> Denial | None:
+    """Refuses a node's certificate that has the name of a user with fewer rights than a node."""
+    if name not in access.users or access.is_administrator(name):
+        return None
+    return Denial(
+        Cause.USER,
+        f"the certificate of the user {name} lists server authentication, which is for nodes and gives every "
+        "right; revoke it, and issue one for client authentication only",
+    )
 
 
 def grants_of(access: Access, caller: Caller) -> tuple[Grant, ...]:

@@ -187,7 +187,13 @@ class Door:
         if certificate is None:
             visit.shown = visit.shown._replace(needs_token=True)
         else:
-            visit.shown = visit.shown._replace(user=certificate.name, is_trusted=certificate.is_for_servers)
+            is_trusted, credentials = certificate.is_for_servers, self.gate.credentials
+            # Nodes may share one certificate that is named after their application, as may the application's
+            # user.
+            has_own_name = credentials is not None and certificate.name == credentials.node_name
+            visit.shown = visit.shown._replace(
+                user=certificate.name, is_trusted=is_trusted, may_be_client=is_trusted and not has_own_name
+            )
         return REVOKED if self._is_revoked(visit) else None
 
     async def decide(

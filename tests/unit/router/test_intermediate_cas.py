@@ -1,9 +1,9 @@
-"""Any CA in the file is trusted, and a revocation list reaches only what is below the CA that signed it."""
+"""Any CA in the file is trusted, and a revocation list reaches only what is below a CA of its name."""
 
 import pytest
 
 from quorate.router.tls import TlsFailed
-from quorate.router.tls.certificates import NODE_REVOKED, REVOKED, Credentials
+from quorate.router.tls.certificates import NODE_REVOKED, REVOKED, CertificateError, Credentials
 from quorate.router.tls.tlssession import TlsSession
 from tests.helpers.pki import CLIENT, SERVER, Signed
 
@@ -62,20 +62,32 @@ def test_a_root_is_not_revoked_with_a_certificate_that_has_its_number(objection)
     assert not objection(root.pem + listed, Signed("n2", root, BOTH, serial=2))
 
 
-def test_a_list_spares_the_certificates_of_a_successor_with_the_same_name(objection):
-    old, new = Signed("CA"), Signed("CA")
-    lost, fresh = (Signed("n2", ca, BOTH, serial=2) for ca in (old, new))
-    trusted = old.pem + new.pem + old.revoking(lost)
-    assert (objection(trusted, lost), objection(trusted, fresh)) == (REVOKED, "")
-    trusted += new.revoking(fresh)
-    assert objection(trusted, lost) == objection(trusted, fresh) == REVOKED
-
-
-def test_a_ca_with_a_new_key_revokes_what_its_previous_key_has_signed(objection):
+@pytest.mark.parametrize("serial", [2, 1 << 63], ids=["counted", "random"])
+def test_a_ca_with_a_new_key_revokes_what_its_previous_key_has_signed(objection, serial):
     root = Signed("root")
     old, new = Signed("CA", root, serial=2), Signed("CA", root, serial=3)
-    lost = Signed("n2", old, BOTH, serial=1 << 63)
-    assert objection(root.pem + new.pem + new.revoking(lost), lost) == REVOKED
+    lost = Signed("n2", old, BOTH, serial=serial)
+    for trusted in (root.pem + new.pem, old.pem + new.pem):
+        assert objection(trusted + new.revoking(lost), lost) == REVOKED
+        assert not objection(trusted + new.revoking(lost), Signed("n3", old, BOTH, serial=serial + 1))
+
+
+def test_a_file_is_refused_if_its_list_may_miss_a_ca_whose_issuer_it_lacks(objection):
+    root = Signed("root")
+    upper, rekeyed = Signed("upper", root, serial=2), Signed("upper", root, serial=3)
+    lower = Signed("lower", upper)
+    for trusted in (root.pem + lower.pem, root.pem + rekeyed.pem + lower.pem):
+        assert not objection(trusted, Signed("n2", lower, BOTH))
+        with pytest.raises(CertificateError, match="lacks the issuer of the CA 'lower'"):
+            objection(trusted + root.revoking(upper), Signed("n2", lower, BOTH))
+
+
+def test_a_ca_with_a_list_can_be_replaced_by_an_intermediate_ca_without_its_root(objection):
+    root = Signed("root")
+    new = Signed("new", root, serial=2)
+    for old in (Signed("sibling", root, serial=3), Signed("for leaves only", cas_below=0)):
+        trusted = old.pem + old.revoking(Signed("lost", old, BOTH, serial=7)) + new.pem
+        assert not objection(trusted, Signed("n2", new, BOTH))
 
 
 @pytest.mark.parametrize("ca_names_key", [True, False])

@@ -37,11 +37,6 @@ import javax.net.ssl.TrustManagerFactory;
  */
 final class Tls extends PKIXCertPathChecker {
     private static final int SEQUENCE = 0x30, OCTETS = 4, INTEGER = 2, OBJECT_ID = 6;
-    /**
-     * A serial number with more bits than this is random. It identifies one certificate, even if its CA has
-     * several keys.
-     */
-    private static final int SEQUENTIAL_SERIAL_BITS = 40;
     private static final Pattern BYTE_ORDER_MARK = Pattern.compile("\\xef\\xbb\\xbf|\\xff\\xfe|\\xfe\\xff");
     private final CertificateFactory reader;
     private final List<X509CRL> crls = new ArrayList<>();
@@ -102,12 +97,37 @@ final class Tls extends PKIXCertPathChecker {
         cas.addAll(certificates(ca));
         for (var anchor : cas) anchors.add(new TrustAnchor(anchor, null));
         for (byte[] crl : blocks(ca, "X509 CRL")) crls.add((X509CRL) reader.generateCRL(streamOf(crl)));
+        for (var list : crls) requireWholeChains(list);
         var rules = new PKIXBuilderParameters(anchors, null);
         rules.setRevocationEnabled(false); // Java's own check wants a fresh list from every CA.
         rules.addCertPathChecker(this);
         var factory = TrustManagerFactory.getInstance("PKIX");
         factory.init(new CertPathTrustManagerParameters(rules));
         return factory;
+    }
+
+    /**
+     * Refuses a CA whose issuer the file lacks, if the list may revoke that issuer or a CA above it. TLS
+     * trusts such a CA without a look at its chain.
+     */
+    private void requireWholeChains(X509CRL list) throws GeneralSecurityException {
+        var above = new HashSet<>(Set.of(list.getIssuerX500Principal()));
+        boolean mayHaveTwoCasBelow = cas.stream().filter(ca -> above.contains(ca.getSubjectX500Principal()))
+            .map(X509Certificate::getBasicConstraints).anyMatch(depth -> depth != 0 && depth != 1);
+        if (list.getRevokedCertificates() == null || !mayHaveTwoCasBelow) return;
+        for (var _ : cas) {
+            for (var ca : cas) {
+                if (above.contains(ca.getSubjectX500Principal())) above.add(ca.getIssuerX500Principal());
+            }
+        }
+        for (var ca : cas) {
+            if (above.contains(ca.getIssuerX500Principal())) continue;
+            if (cas.stream().noneMatch(other -> hasIssued(other, ca))) {
+                throw new GeneralSecurityException("it lacks the issuer of the CA "
+                    + ca.getSubjectX500Principal() + ", so its list of revoked certificates may not reach "
+                    + "that CA; add the rest of that CA's chain");
+            }
+        }
     }
 
     /**
@@ -163,14 +183,13 @@ final class Tls extends PKIXCertPathChecker {
         for (var list : crls) {
             if (!list.getIssuerX500Principal().equals(certificate.getIssuerX500Principal())) continue;
             // A revoked certificate may be missing from a list that someone else has made.
-            var signer = Stream.concat(cas.stream(), Stream.ofNullable(lastChecked))
-                .filter(ca -> hasSigned(ca, list)).findFirst();
-            if (signer.isEmpty()) {
+            if (Stream.concat(cas.stream(), Stream.ofNullable(lastChecked))
+                .noneMatch(ca -> hasSigned(ca, list))) {
                 throw new CertPathValidatorException(
                     "ca has a list of revoked certificates that its CA has not signed; copy it anew");
             }
-            boolean isRandom = certificate.getSerialNumber().bitLength() > SEQUENTIAL_SERIAL_BITS;
-            if (list.isRevoked(certificate) && (isRandom || hasIssued(signer.get(), certificate))) {
+            // A CA that has changed its key signs its lists with the new one, so only its name counts.
+            if (list.isRevoked(certificate)) {
                 throw new CertPathValidatorException("the node's certificate was revoked");
             }
         }
