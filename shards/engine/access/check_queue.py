@@ -26,11 +26,6 @@ class CheckQueue:
         """The number of running checks, by group."""
         self._running_total = 0
 
-    def length(self, group: int, user: str) -> int:
-        """Returns how many checks of this user wait for this group."""
-        users = self._queued.get(group)
-        return len(users[user]) if users is not None and user in users else 0
-
     def add(self, group: int, user: str, start: Start, *, is_urgent: bool) -> None:
         """Queues a check. An urgent check goes before the user's other checks for that group."""
         user_queue = self._queued.setdefault(group, {}).setdefault(user, deque())

@@ -13,17 +13,14 @@ a leader can be silent. Allowing all renewals meanwhile would let a user keep a 
 all would cost innocent clients their locks. So while a check is pending, the first of these rules that
 applies decides each renewal:
 
-1. If the user has lost no right lately, and the check is younger than ``GRACE_MS``, allow the renewal.
-2. If this node's own replica can tell whether the holds are permitted, follow its verdict. That needs no
+1. If this node's own replica can tell whether the holds are permitted, follow its verdict. That needs no
    queue and no leader, and is the usual case, since clients renew at the group's leader. The replica may be
    stale, so it never ends a session or completes a check.
-3. If the user has lost no right lately, allow the renewal. Also allow it if the session has passed a check on
+2. If the user has lost no right lately, allow the renewal. Also allow it if the session has passed a check on
    this connection since the user lost the right, so that only the shard map is new.
-4. Otherwise, allow renewals only for ``GRACE_MS``, and only if the user's queue of checks was short. So a
-   user gains no time by flooding the queue.
+3. Otherwise, refuse the renewal. The client repeats it.
 
-A client that reconnects finds the same pending check, so the grace period does not restart. A restarted node
-does not know which users have lost rights earlier, and relies on rule 2.
+A node that starts does not know which users have lost rights earlier, so it assumes that all have.
 """
 
 from __future__ import annotations
@@ -55,12 +52,6 @@ HOLDS_PER_PAGE: Final = 1000
 release 1.3 first asks without a cursor, and treats an answer with fewer ids as complete."""
 LOOKUPS_MAX: Final = 32
 """The maximum number of ids that one check looks up at the same time."""
-GRACE_MS: Final = 5000
-"""How long a session may be renewed unchecked while its check is pending. This is long enough to cover a
-leader election."""
-SHORT_QUEUE: Final = 500
-"""A user's queue of checks for one group counts as short if it has fewer checks than this. Such a queue takes
-less than a second to process."""
 RETRY_MS: Final = 200
 """The interval at which failed checks are queued again."""
 ABANDONED_MS: Final = 60_000
@@ -78,17 +69,13 @@ class _Check:
     """A pending check of one session in one group. It verifies that the user has write access to every
     primitive that the session holds or waits for."""
 
-    def __init__(self, guard: Guard, group: int, session_id: bytes, now_ms: int, *, has_grace: bool) -> None:
+    def __init__(self, guard: Guard, group: int, session_id: bytes, now_ms: int) -> None:
         self.guard = guard
         """The connection that last asked to renew the session."""
         self.group: Final = group
         self.session_id: Final = session_id
-        self.created_ms: Final = now_ms
         self.renewed_ms = now_ms
         """When a client last asked to renew the session."""
-        self.has_grace: Final = has_grace
-        """Whether the user's queue of checks was short when this check was queued. If so, the session may be
-        renewed for a grace period."""
         self.local_verdict: bool | None = None
         """Whether the holds are permitted according to this node's replica; None if it cannot tell."""
         self.local_basis: tuple[int, tuple[Grant, ...]] | None = None
@@ -164,7 +151,7 @@ class HoldChecks:
             user: until_ms for user, until_ms in self._strict_until_ms.items() if until_ms > now_ms
         }
         if after.is_on:
-            for user in before.users:
+            for user in {*before.users, *after.users}:  # At the start, ``before`` has no users.
                 caller = Caller("", user)
                 if not set(grants_of(before, caller)) <= set(grants_of(after, caller)):
                     self._strict_until_ms[user] = now_ms + SESSION_TIMEOUT_MS_MAX
@@ -199,8 +186,7 @@ class HoldChecks:
             return self._may_renew(check)
         if len(pending) >= QUEUED_MAX:
             return False
-        has_grace = self._queue.length(group, user) < SHORT_QUEUE
-        check = pending[lease] = _Check(guard, group, session_id, self._now_ms, has_grace=has_grace)
+        check = pending[lease] = _Check(guard, group, session_id, self._now_ms)
         may_renew = self._may_renew(check)
         self._enqueue(check)
         return may_renew
@@ -210,18 +196,13 @@ class HoldChecks:
         if check.is_denied:
             return False
         guard = check.guard
-        has_lost_right = self._has_lost_right_lately(guard.caller.user)
-        is_young = self._now_ms < check.created_ms + GRACE_MS
-        if is_young and not has_lost_right:
-            return True
         basis = self._map_version(), guard.grants
         if check.local_basis != basis:
             check.local_basis, check.local_verdict = basis, self._judge_locally(check)
         if check.local_verdict is not None:
             return check.local_verdict
-        if not has_lost_right or (check.group, check.session_id) in guard.leases:
-            return True
-        return is_young and check.has_grace
+        has_passed = (check.group, check.session_id) in guard.leases
+        return has_passed or not self._has_lost_right_lately(guard.caller.user)
 
     def _judge_locally(self, check: _Check) -> bool | None:
         """Returns whether the user has write access to everything that the session holds, according to this

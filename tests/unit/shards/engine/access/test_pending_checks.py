@@ -10,13 +10,14 @@ from quorate.primitives.errors import Code
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId
 from quorate.router.wire.frames import HEADER_BYTES, FrameKind, decode_control, encode_control
 from quorate.shards.engine.access.audit import Caller
+from quorate.shards.replica.system.access import NO_ACCESS
 from tests.fuzz.asking import GROUP
 from tests.helpers.lost_rights import Client
 from tests.helpers.users_stage import FAR, Users
 
 pytestmark = [pytest.mark.interpreted, pytest.mark.long("scenarios")]
 
-AFTER_GRACE_MS = 5500
+MANY_RETRIES_MS = 5500
 
 
 @pytest.fixture
@@ -80,22 +81,26 @@ def test_a_failed_check_stops_renewals_and_is_repeated(
     client = holder(users, group)
     fail(users, monkeypatch, failing)
     client.renew()
-    users.run(AFTER_GRACE_MS)
+    users.run(MANY_RETRIES_MS)
     users.enter(client.user)
     assert not is_prolonged(client)
     monkeypatch.undo()
     assert client.is_ended() and checks(users).is_idle
 
 
-def test_a_node_that_does_not_know_of_the_loss_goes_by_its_replica(
-    users: Users, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("group", [GROUP, FAR])
+@pytest.mark.parametrize("way", ["KEEPALIVE", "REGISTER", "JOIN"])
+@pytest.mark.parametrize("has_restarted", [False, True])
+def test_a_forbidden_hold_is_not_renewed_once_while_its_check_fails(
+    users: Users, group: GroupId, way: str, has_restarted: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    client = holder(users, GROUP)
-    checks(users)._strict_until_ms = {}  # As after a restart.
+    client = holder(users, group)
+    if has_restarted:
+        access = users.node.engine._serving.access
+        access._access, access._holds._strict_until_ms = NO_ACCESS, {}
+        access.refresh(access._holds._now_ms)
     fail(users, monkeypatch)
-    client.renew()
-    users.run(AFTER_GRACE_MS)
-    assert not is_prolonged(client)
+    assert not is_prolonged(client, way)
 
 
 @pytest.mark.parametrize(("group", "has_lost"), [(GROUP, False), (FAR, False), (GROUP, True)])
@@ -110,7 +115,7 @@ def test_a_permitted_hold_outlasts_a_backlog_of_failing_checks(
     fail(users, monkeypatch)
     flood(users.node, client.user, group, 1000)
     assert is_prolonged(client)
-    users.run(AFTER_GRACE_MS)
+    users.run(MANY_RETRIES_MS)
     assert is_prolonged(client)
 
 
@@ -118,8 +123,9 @@ def test_a_node_without_a_replica_renews_a_permitted_hold_after_a_reconnect_and_
     users: Users, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     client = holder(users, FAR, "job")
-    users.run(AFTER_GRACE_MS)
+    users.run(MANY_RETRIES_MS)
     users.enter(client.user)
+    assert not is_prolonged(client), "the first renewal starts the check"
     assert is_prolonged(client)
     users.node.engine._serving.access.guards[users.connection].leases[FAR, client.id] -= 1  # An older map.
     fail(users, monkeypatch)
