@@ -6,5 +6,6 @@
 - ``common.py``, ``contexts.py``, ``tracing.py``: set up a command's client, target cluster and tracing
 - ``access_lists.py``: reads users, roles and tokens page by page
 - ``output.py``, ``tables.py``, ``progress.py``, ``logs.py``: print results, progress and logs
+- ``directory_owner.py``: makes root act as the owner of a data directory
 - ``confirming.py``, ``signals.py``, ``exits.py``: confirmations, signals and exit codes
 """

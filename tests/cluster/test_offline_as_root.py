@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Callable
+import stat
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
@@ -19,8 +23,10 @@ from quorate.shards.storage.store.directory import DirectoryRefused, StoreDirect
 from quorate.shards.storage.store.directory_lock import DirectoryLock
 from quorate.shards.storage.store.notes_file import NotesFile
 from quorate.shards.storage.store.small_file import write_small_file
-from tests.helpers.devprocess import free_port
+from tests.helpers.devprocess import COMMAND, environment, free_port
+from tests.helpers.devprocess import quorate as command
 from tests.helpers.restored_nodes import run, serve
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
 USER = 4321
@@ -30,25 +36,59 @@ def of_others(data: Path) -> list[Path]:
     return [path for path in data.rglob("*") if (path.lstat().st_uid, path.lstat().st_gid) != (USER, USER)]
 
 
+@pytest.fixture
+def place() -> Iterator[Path]:
+    """A directory that other users can enter, unlike ``tmp_path``."""
+    for path in (quorate.__file__, sys.prefix, sys.base_prefix):
+        if not all(parent.stat().st_mode & stat.S_IXOTH for parent in Path(path).resolve().parents):
+            pytest.skip("other users cannot read this installation")
+    with tempfile.TemporaryDirectory(dir="/tmp") as folder:
+        os.chmod(folder, 0o755)
+        yield Path(folder)
+
+
+@pytest.mark.cluster
+@pytest.mark.parametrize(
+    "line",
+    [
+        "check data {data}",
+        "access recover {data}",
+        "recover {data} --yes",
+        "recover {place} --also {data} --yes",
+        "snapshot restore {place} {data} --name n1",
+    ],
+)
+def test_an_offline_command_has_only_the_rights_of_the_directorys_owner(place: Path, line: str) -> None:
+    data = place / "private" / "data"
+    data.mkdir(parents=True)
+    data.parent.chmod(0o700)
+    os.chown(data, USER, USER)
+    done = command(*line.format(place=place, data=data).split())
+    assert done.returncode == 1 and f"who owns {data} but cannot read {data}" in done.stderr
+
+
 @pytest.mark.cluster
 @pytest.mark.long("scenarios")
-def test_offline_commands_leave_every_file_to_the_owner_of_the_directory(tmp_path: Path) -> None:
-    port, data, empty = free_port(1), tmp_path / "data", tmp_path / "empty"
+def test_offline_commands_leave_every_file_to_the_owner_of_the_directory(place: Path) -> None:
+    port, data, empty = free_port(1), place / "data", place / "empty"
     node = serve(data, port, "--cluster", f"n1=127.0.0.1:{port + 100}", "--groups", "1")
     try:
-        run("snapshot", "save", str(tmp_path / "backup"), url=f"quorate://127.0.0.1:{port}")
+        run("snapshot", "save", str(place / "backup"), url=f"quorate://127.0.0.1:{port}")
     finally:
         node.end()
     empty.mkdir()
     (data / "lock").unlink()  # Even a command that only reads creates it.
-    for path in (empty, data, *data.rglob("*")):
+    for path in (place / "backup", empty, data, *data.rglob("*")):
         os.chown(path, USER, USER)
     for words in (
         ("check", "data", str(data)),
+        ("access", "recover", str(data)),
         ("recover", str(data), "--lock-wait=0", "--yes"),
-        ("snapshot", "restore", "--lock-wait=0", str(tmp_path / "backup"), str(empty), "--name", "n1"),
+        ("snapshot", "restore", "--lock-wait=0", str(place / "backup"), str(empty), "--name", "n1"),
     ):
-        run(*words)
+        # The interpreter may have been started through a link that only root can follow.
+        env = environment(PYTHONHOME=os.path.realpath(sys.base_prefix))
+        subprocess.run([*COMMAND, *words], env=env, timeout=GUARD_S, check=True)
         assert of_others(data) + of_others(empty) == [], words
 
 

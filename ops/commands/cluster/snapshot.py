@@ -28,6 +28,7 @@ import trio
 from quorate.ops.backups.archive import BackupDamaged
 from quorate.ops.cli.arguments import Destination, Directory, FormatOption, Positive, SecondsOrZero, Target
 from quorate.ops.cli.common import DEFAULTS, CommonOptions
+from quorate.ops.cli.directory_owner import become_owner
 from quorate.ops.cli.exits import Failure, UsageError, notice, reported_as
 from quorate.ops.cli.output import Answer, Row, write_result
 from quorate.ops.cli.program import App
@@ -183,6 +184,7 @@ def restore(
             if name is None:
                 raise UsageError("--name is missing: name the node that gets the directory")
             check_node_name(name)
+            become_owner([target], reads=[source])
             overrides = RestoreOptions(groups, replicas, ordering)
             summary, restored = restore_backup(
                 find_newest(source), target, name, overrides, lock_wait_s=lock_wait

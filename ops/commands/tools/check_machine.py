@@ -59,6 +59,7 @@ from pathlib import Path
 from typing import Annotated, Final
 
 from quorate.ops.cli.arguments import GlobalFormat, Positive, Seconds
+from quorate.ops.cli.directory_owner import become_owner
 from quorate.ops.cli.exits import DONE, FAILED, USAGE, Failure, UsageError, one_line, reported_as
 from quorate.ops.cli.output import Column, Format, write_answer, write_line, write_rows
 from quorate.ops.cli.program import Parameter
@@ -165,6 +166,7 @@ def data(directory: DataDirectory, /, *, write: GlobalFormat = "table") -> int:
     from quorate.shards.storage.store.directory import DirectoryRefused
     from quorate.shards.storage.store.verifying import verify
 
+    become_owner([directory])
     try:
         parts = [one._asdict() for one in verify(directory, make_progress_printer("{} rows verified"))]
     except (DirectoryRefused, StoreDamaged, StoreFailed) as error:
