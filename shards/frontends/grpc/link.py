@@ -24,6 +24,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import TYPE_CHECKING, Final, Protocol
 
 from quorate.shards.engine.access.audit import Caller
@@ -276,7 +277,8 @@ class Link:
         try:
             return self.connection.receive(data, self.last_received_s)
         except NotHttp2 as not_http2:
-            self._plain = PlainHttp(self._may_upgrade)
+            # A bound method would form a cycle, which keeps the buffers of a closed connection.
+            self._plain = PlainHttp(partial(_may_upgrade, self.dialect, self._hosts, self.caller))
             self._plain.receive(not_http2.data)
             return []
 
@@ -434,23 +436,11 @@ class Link:
                 self._tasks.begin(self, call, None, False)
         self.connection.needing_leader.clear()
 
-    def _find_origin_objection(self, request: Request) -> str:
-        """Returns why a request is refused as one of another site's web page, or an empty string. Calls of
-        gRPC need no check: a browser would first ask for permission with a plain request."""
-        origin, host = request.get(b"origin"), request.get(b":authority") or request.get(b"host")
-        if not origin:
-            return ""
-        uses_tls = self._peer.caller.uses_tls
-        return self._hosts.find_objection(origin.decode("latin-1"), host.decode("latin-1"), uses_tls)
-
-    def _may_upgrade(self, request: Request) -> bool:
-        return not self.dialect.no_http and not self._find_origin_objection(request)
-
     def _begin_plain(self, call: Call, piece: bytes, is_end: bool) -> None:
         method = call.request.method.decode("latin-1")
         if self.dialect.no_http:
             status, body = 415, self.dialect.no_http
-        elif objection := self._find_origin_objection(call.request):
+        elif objection := _find_origin_objection(self._hosts, self.caller, call.request):
             status, body = 403, json.dumps({"error": objection}).encode()
         elif method == "POST":
             self._tasks.begin_plain(self, call, piece, is_end)
@@ -541,6 +531,19 @@ class Link:
         for call in self.connection.abandon() if self._plain is None else self._plain.abandon():
             if call.cancel is not None:
                 call.cancel()
+
+
+def _find_origin_objection(hosts: OwnHosts, caller: Caller, request: Request) -> str:
+    """Returns why a request is refused as one of another site's web page, or an empty string. Calls of gRPC
+    need no check: a browser would first ask for permission with a plain request."""
+    origin, host = request.get(b"origin"), request.get(b":authority") or request.get(b"host")
+    if not origin:
+        return ""
+    return hosts.find_objection(origin.decode("latin-1"), host.decode("latin-1"), caller.uses_tls)
+
+
+def _may_upgrade(dialect: Dialect, hosts: OwnHosts, caller: Caller, request: Request) -> bool:
+    return not dialect.no_http and not _find_origin_objection(hosts, caller, request)
 
 
 def _estimate_memory(call: Call) -> int:
