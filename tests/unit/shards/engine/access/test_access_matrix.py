@@ -219,7 +219,11 @@ def users(stage: Users) -> Users:
     stage.enter("owner")
     for group in (FAR, GROUP):
         stage.turn_to(group)
-        assert stage.ask([encode_register(Register(ID, 1, 3_600_000))])[0].code == Code.OK
+        register = encode_register(Register(ID, 1, 3_600_000))
+        [answer] = stage.ask([register])
+        if answer.code == Code.OVERLOADED:  # The node has first checked what the session holds.
+            [answer] = stage.ask([register])
+        assert answer.code == Code.OK
     return stage
 
 
