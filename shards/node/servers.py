@@ -15,6 +15,7 @@ import trio
 from quorate.router.links.network import SYSTEM
 from quorate.shards.frontends.gate.door import Door
 from quorate.shards.frontends.gate.gate import Gate
+from quorate.shards.frontends.gate.host_names import host_names
 from quorate.shards.frontends.monitoring.measured import DatabaseStatus, MeasuredNode
 from quorate.shards.node.maintenance import flush_audit_counts, watch_certificates
 from quorate.shards.node.parts import NodeFiles, Parts
@@ -38,7 +39,7 @@ class Servers:
         self.by_endpoint: Final = dict(_build_http_servers(parts, self.measured))
         self.gateways: Final[list[Gateway]] = []
         for address, namespace in config.etcd:
-            gateway = _build_etcd_api(parts, self.measured, namespace)
+            gateway = _build_etcd_api(parts, self.measured, address[0], namespace)
             self.gateways.append(gateway)
             self.by_endpoint[Endpoint("--etcd", address)] = gateway
             # Added afterwards, because a gateway itself needs ``measured`` to be built.
@@ -86,14 +87,18 @@ def _build_measured_node(parts: Parts, grpc: GrpcPort | None) -> MeasuredNode:
     )
 
 
+def _node_names(config: NodeConfig) -> tuple[str, ...]:
+    return config.name, config.advertise[0], config.cluster[config.name][0]
+
+
 def _build_http_servers(parts: Parts, node: MeasuredNode) -> Iterator[tuple[Endpoint, Server]]:
     config = parts.resources.config
     if config.admin is None and config.health is None:
         return
     from quorate.shards.frontends.monitoring.dashboard.console import ClusterPoller
-    from quorate.shards.frontends.monitoring.http_port import HttpPort, host_names
+    from quorate.shards.frontends.monitoring.http_port import HttpPort
 
-    names = config.name, config.advertise[0], config.cluster[config.name][0]
+    names = _node_names(config)
     if config.admin is not None:
         admin = HttpPort(
             node,
@@ -112,7 +117,7 @@ def _build_http_servers(parts: Parts, node: MeasuredNode) -> Iterator[tuple[Endp
         yield Endpoint("--health", config.health), health
 
 
-def _build_etcd_api(parts: Parts, node: MeasuredNode, namespace: str) -> Gateway:
+def _build_etcd_api(parts: Parts, node: MeasuredNode, host: str, namespace: str) -> Gateway:
     from quorate.shards.frontends.etcd.gateway import Gateway
 
     resources = parts.resources
@@ -127,6 +132,7 @@ def _build_etcd_api(parts: Parts, node: MeasuredNode, namespace: str) -> Gateway
         soon=parts.loop.call_soon,
         settings=resources.config.etcd_settings,
         door=Door(parts.gate, "the port for etcd", parts.limits),
+        hosts=host_names(*_node_names(resources.config), host),
     )
 
 
@@ -169,7 +175,7 @@ async def _serve_standby_http(
 ) -> None:
     if config.admin is None and config.health is None:
         return
-    from quorate.shards.frontends.monitoring.http_port import HttpPort, host_names
+    from quorate.shards.frontends.monitoring.http_port import HttpPort
 
     admin, health = Endpoint("--admin", config.admin), Endpoint("--health", config.health)
     async with open_listeners((admin, health), SYSTEM) as listeners, trio.open_nursery() as nursery:

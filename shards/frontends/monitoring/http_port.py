@@ -6,7 +6,6 @@ since they share the process with the node.
 
 from __future__ import annotations
 
-import socket
 import ssl
 from collections.abc import Awaitable, Callable, MutableMapping, Sequence
 from contextlib import suppress
@@ -19,7 +18,6 @@ from hypercorn.config import Config
 from hypercorn.trio.tcp_server import TCPServer
 from hypercorn.trio.worker_context import WorkerContext
 from hypercorn.typing import ConnectionState
-from prometheus_client import CONTENT_TYPE_LATEST
 from starlette.applications import Starlette
 from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response
@@ -27,7 +25,6 @@ from starlette.routing import Route
 
 from quorate.primitives.levels import LEVEL_OF_SECURE_DEFAULTS
 from quorate.primitives.runtime.tls_objects import ssl_object_of
-from quorate.router.addresses import parse_ip_address
 from quorate.router.links.network import host_of
 from quorate.router.tls.certificates import explain_tls_error
 from quorate.shards.engine.access.audit import Caller
@@ -36,6 +33,7 @@ from quorate.shards.engine.health.readiness import Check, is_ready
 from quorate.shards.frontends.gate.connection_limits import ClientLimits
 from quorate.shards.frontends.gate.door import Door, Visit
 from quorate.shards.frontends.gate.gate import Denied, Gate
+from quorate.shards.frontends.gate.host_names import OwnHosts
 from quorate.shards.frontends.monitoring.dashboard.console import ClusterPoller
 from quorate.shards.frontends.monitoring.dashboard.pages import Pages
 from quorate.shards.frontends.monitoring.dashboard.permission import VISIT_KEY, find_metrics_refusal
@@ -65,6 +63,8 @@ REQUESTS_MAX: Final = 8
 count until their handler ends."""
 HEAD_BYTES_MAX: Final = 16 << 10
 BODY_BYTES_MAX: Final = 64 << 10
+METRICS_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
+"""The version of the format that every scraper reads. No metric here needs a later one."""
 
 Scope = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[MutableMapping[str, Any]]]
@@ -245,12 +245,12 @@ class HttpPort:
         for part in encode_metrics(self._node, health, await surveys.take()):
             parts.append(part)
             await trio.lowlevel.checkpoint()  # Let the node's other tasks run between the parts.
-        return Response(b"".join(parts), media_type=CONTENT_TYPE_LATEST)
+        return Response(b"".join(parts), media_type=METRICS_TYPE)
 
     async def _serve_standby_metrics(self, request: Request) -> Response:
         assert self._standby is not None
         parts = encode_standby_metrics(self._standby, self._certificates)
-        return Response(b"".join(parts), media_type=CONTENT_TYPE_LATEST)
+        return Response(b"".join(parts), media_type=METRICS_TYPE)
 
     async def _serve_standby_page(self, request: Request) -> Response:
         assert self._standby is not None
@@ -365,7 +365,7 @@ class Guard:
 
     def __init__(self, app: App, hosts: Sequence[str]) -> None:
         self._app: Final = app
-        self._hosts: Final = frozenset(("localhost", *(host.lower().rstrip(".") for host in hosts)))
+        self._hosts: Final = OwnHosts(hosts)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Handles one request."""
@@ -379,7 +379,7 @@ class Guard:
         # requests are read, so only those must state a length.
         needs_size = scope["http_version"] == "2" and scope["method"] == "POST"
         refusal: Response | None = None
-        if not self._is_own_host(host):
+        if not self._hosts.has(host):
             refusal = _text_response(f"this node is not known as {host!r}: use its address\n", 421)
         elif b"transfer-encoding" in headers or (needs_size and b"content-length" not in headers):
             refusal = _text_response("the request needs a content-length\n", 411)
@@ -397,13 +397,3 @@ class Guard:
 
         with ErrorBoundary(f"the answer to {scope['path']!r}", misuse=_Unsent):  # Starlette sends status 500.
             await self._app(scope, receive, send_or_raise)
-
-    def _is_own_host(self, host: str) -> bool:
-        name = host.rpartition("]")[0].removeprefix("[") if host.startswith("[") else host.partition(":")[0]
-        return name.lower().rstrip(".") in self._hosts or parse_ip_address(name) is not None
-
-
-def host_names(*configured: str) -> list[str]:
-    """The names under which clients may reach this host."""
-    hostname = socket.gethostname()
-    return [*configured, hostname, hostname.partition(".")[0]]

@@ -18,6 +18,11 @@ spec:
       interval: {{ $.Values.serviceMonitor.interval }}
       # A queue's label `namespace` is that of Quorate, not of Kubernetes.
       honorLabels: true
+      # The alerts and Grafana's dashboard tell clusters apart by this label.
+      relabelings:
+        - action: replace
+          targetLabel: quorate_cluster
+          replacement: {{ printf "%s/%s" $.Release.Namespace $name | quote }}
       {{- /* While a cluster changes to TLS, the port does not use it yet. */ -}}
       {{- with not $.Values.allowPlaintext | ternary (include "quorate.secret" $) "" }}
       scheme: https

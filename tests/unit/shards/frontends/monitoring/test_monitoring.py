@@ -68,6 +68,9 @@ async def test_a_node_tells_what_the_manual_says_and_nothing_of_its_users(tmp_pa
             assert await ask(port + 200, "/readyz") == (200, "ok\n")
             assert (await ask(port + 200, "/readyz?verbose"))[1].endswith("[+] replicas: ok\nready\n")
             assert (await ask(port + 200, "/other"))[0] == 404
+            async with await trio.open_tcp_stream("127.0.0.1", port + 200) as scraper:
+                await scraper.send_all(b"GET /metrics HTTP/1.0\r\nAccept: text/plain;version=0.0.4\r\n\r\n")
+                assert b"text/plain; version=0.0.4" in b"".join([piece async for piece in scraper])
             bundle = tmp_path / "report.tar.gz"
             assert await support_bundle(bundle, common=CommonOptions(url=f"quorate://127.0.0.1:{port}")) == 0
             while not any(line["event"] == "slow call" for line in logged):
