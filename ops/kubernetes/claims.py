@@ -1,4 +1,4 @@
-"""Protects volume claims from pruning, and compares their sizes.
+"""Protects volume claims from pruning, marks them as used, and compares their sizes.
 
 Claims have no owner reference, so that they outlive their cluster. But Argo CD takes over any ownerless
 object whose instance label matches the name of an Argo CD application. It then deletes the object, because
@@ -17,6 +17,11 @@ NO_PRUNE_ANNOTATIONS: Final = {
     "argocd.argoproj.io/sync-options": "Prune=false,Delete=false",
     "argocd.argoproj.io/compare-options": "IgnoreExtraneous",
 }
+SERVED_ANNOTATION: Final = "quorate.internal/served"
+"""A node adds this annotation to its claim once it serves clients."""
+CLAIMS_MIN: Final = 16
+"""The minimum number of volume claims that the nodes' RBAC role lists by name. The spare names allow for
+`kubectl scale`, which does not update the role."""
 _UNITS: Final = {
     "": Decimal(1),
     "m": Decimal("0.001"),
@@ -34,6 +39,11 @@ def no_prune_patch(claim: Object) -> Object:
         if missing := [option for option in required.split(",") if option not in options]:
             updates[key] = ",".join([*options, *missing])
     return {"metadata": {"annotations": updates}} if updates else {}
+
+
+def has_served(claim: Object) -> bool:
+    """Whether a node has served clients from this claim."""
+    return SERVED_ANNOTATION in (claim["metadata"].get("annotations") or {})
 
 
 def requested_bytes(claim: Object) -> Decimal:

@@ -25,6 +25,11 @@ _REBUILT: Final = "none"
 """The value under ``FOUNDERS_KEY`` for a restored or recovered cluster, which has no initial members."""
 
 
+def lineage_without_founders(cluster_id: bytes) -> dict[str, str]:
+    """Returns the identity of a cluster that has no initial members, such as one on a database."""
+    return {CLUSTER_KEY: cluster_id.hex(), FOUNDERS_KEY: _REBUILT}
+
+
 def read_lineage(data: Path) -> dict[str, str]:
     """Reads the identity of a node's cluster from the node's data directory. The result has the same keys as
     the config map ``NAME-founding``."""

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from quorate.ops.kubernetes.api import Object, path_of
-from quorate.ops.kubernetes.claims import NO_PRUNE_ANNOTATIONS
+from quorate.ops.kubernetes.claims import CLAIMS_MIN, NO_PRUNE_ANNOTATIONS
 from quorate.ops.kubernetes.first_process import STOP_TIMEOUT_S
 from quorate.ops.kubernetes.pod_templates import backup_affinity, pod_template, spread_fields
 from quorate.ops.nodes.database import DATABASE_VARIABLE, DEFAULT_SCHEMA
@@ -32,9 +32,6 @@ EVICTION_POLICY: Final = "unhealthyPodEvictionPolicy"
 """The PodDisruptionBudget field that keeps unhealthy pods from blocking a drain forever."""
 _BACKUP_DEADLINE_S: Final = 43_200
 """A backup job is aborted after this many seconds, since a hung job would block all later backups."""
-_CLAIMS_MIN: Final = 16
-"""The minimum number of volume claims that the nodes' RBAC role lists by name. The spare names allow for
-`kubectl scale`, which does not update the role."""
 _PLURALS: Final = {
     "ConfigMap": "configmaps",
     "CronJob": "cronjobs",
@@ -116,14 +113,14 @@ class ClusterObjects:
         self._database: Final[Object] = self._spec.get("database") or {}
         self._ports: Final = [port for port in PORTS if port != "peer" or not self._database]
 
-    def all(self, replicas: int) -> Iterator[Object]:
-        """Yields all the cluster's objects, including a stateful set of ``replicas`` pods."""
+    def all(self, replicas: int, running: Object | None = None) -> Iterator[Object]:
+        """Yields all the cluster's objects, including a stateful set of ``replicas`` pods. ``running`` is the
+        existing stateful set."""
         settings = self._settings_config_map()
         yield self._annotate_schema(settings)
         yield self._make_object("v1", "ServiceAccount", automountServiceAccountToken=False)
-        if not self._database:
-            yield self._make_object("v1", "ConfigMap", f"{self.name}-founding")
-            yield from self._rbac_objects(replicas)
+        yield self._make_object("v1", "ConfigMap", f"{self.name}-founding")
+        yield from self._rbac_objects(replicas)
         yield from self._services()
         yield self._make_object(
             "policy/v1",
@@ -136,7 +133,9 @@ class ClusterObjects:
         )
         yield self._network_policy()
         content = json.dumps(settings["data"]).encode()
-        yield self._annotate_schema(self._stateful_set(replicas, hashlib.sha256(content).hexdigest()))
+        running_pod = (running or {}).get("spec", {}).get("template", {}).get("spec", {})
+        stateful_set = self._stateful_set(replicas, hashlib.sha256(content).hexdigest(), running_pod)
+        yield self._annotate_schema(stateful_set)
 
     def _make_object(self, version: str, kind: str, name: str = "", **fields: object) -> Object:
         metadata: Object = {
@@ -180,13 +179,16 @@ class ClusterObjects:
                 "resourceNames": [f"{self.name}-founding"],
                 "verbs": ["get", "patch"],
             },
-            {
-                "apiGroups": [""],
-                "resources": ["persistentvolumeclaims"],
-                "resourceNames": [f"data-{self.name}-{pod}" for pod in range(max(replicas, _CLAIMS_MIN))],
-                "verbs": ["get", "patch"],
-            },
         ]
+        if not self._database:
+            rules.append(
+                {
+                    "apiGroups": [""],
+                    "resources": ["persistentvolumeclaims"],
+                    "resourceNames": [f"data-{self.name}-{pod}" for pod in range(max(replicas, CLAIMS_MIN))],
+                    "verbs": ["get", "patch"],
+                }
+            )
         group = "rbac.authorization.k8s.io"
         yield self._make_object(f"{group}/v1", "Role", rules=rules)
         yield self._make_object(
@@ -250,7 +252,7 @@ class ClusterObjects:
 
     # --- Pods -----------------------------------------------------------------------------------------------
 
-    def _stateful_set(self, replicas: int, settings_hash: str) -> Object:
+    def _stateful_set(self, replicas: int, settings_hash: str, running_pod: Object) -> Object:
         spec, labels = self._spec, selector(self.name)
         volumes: list[Object] = [{"name": "settings", "configMap": {"name": self.name}}]
         if self._secret:
@@ -267,15 +269,17 @@ class ClusterObjects:
             volumes.append({"name": "database", "secret": {"secretName": ca["secretName"], "items": items}})
         pod = {
             "serviceAccountName": self.name,
-            "automountServiceAccountToken": not self._database,
+            "automountServiceAccountToken": True,
             "terminationGracePeriodSeconds": STOP_TIMEOUT_S
             if self._database
             else spec.get("stopSeconds", 3600),
             "volumes": volumes,
             "containers": [
-                self._database_container() if self._database else self._node_container(restores=restores)
+                self._database_container(running_pod)
+                if self._database
+                else self._node_container(restores=restores)
             ],
-            **spread_fields(spec, labels),
+            **spread_fields(spec, labels, running_pod),
         }
         metadata = {
             "labels": labels,
@@ -319,8 +323,6 @@ class ClusterObjects:
             {"name": "ZONE", "valueFrom": zone},
             {"name": "KUBERNETES_NODE_NAME", "valueFrom": host},
         ]
-        if restores and file:
-            variables.append({"name": "QUORATE_STRICT_RESTORE", "value": "1"})
         container = self._container(
             ["kubernetes", "node", hosts, f"--founders={founders}", "--zone=$(ZONE)", *restore_flags],
             variables,
@@ -330,20 +332,21 @@ class ClusterObjects:
             container["volumeMounts"].append({"name": "restore", "mountPath": "/restore"})
         return container
 
-    def _database_container(self) -> Object:
+    def _database_container(self, running_pod: Object) -> Object:
         """The container of a process whose data is in a database."""
         database = self._database
         flags = ("failover", "database-failover"), ("takeover", "takeover")
         url = {"secretKeyRef": {"name": database["secretName"], "key": database.get("key", "url")}}
+        command = ["kubernetes", "serve", f"--hosts={self._host('{pod}')}"]
+        for running in running_pod.get("containers", ()):
+            # The resource may pin an image of release 1.3, which lacks that command.
+            if running["image"] == self._spec.get("image") and running["args"][0] == "serve":
+                command = ["serve", "--name=$(POD)", f"--advertise={self._host('$(POD)')}:{PORTS['client']}"]
         container = self._container(
             [
-                "serve",
+                *command,
                 "--config=/etc/quorate/quorate.toml",
                 "--data=/var/lib/quorate/cache",
-                "--name=$(POD)",
-                f"--advertise={self._host('$(POD)')}:{PORTS['client']}",
-                # Pass even the default schema: without this flag and with an empty URL, `serve` would keep
-                # its data in the pod.
                 f"--database-schema={schema_of(self._spec)}",
                 *(f"--{flag}={database[name]}" for name, flag in flags if name in database),
             ],

@@ -66,14 +66,20 @@ def _customize_container(spec: Object, container: Object) -> Object:
     }
 
 
-def spread_fields(spec: Object, labels: dict[str, str]) -> Object:
-    """The fields that spread the pods with these labels over hosts and zones.
+def spread_fields(spec: Object, labels: dict[str, str], running_pod: Object) -> Object:
+    """The fields that spread the pods with these labels over hosts and zones. ``running_pod`` is the pod spec
+    of the existing stateful set, or empty for a new cluster.
 
     They include an anti-affinity rule, because the scheduler ignores all spread constraints on a host without
     a zone label."""
     pods: Object = {"labelSelector": {"matchLabels": labels}}
     term = {"topologyKey": _HOST, **pods}
-    mode = spec.get("separateHosts", "preferred")
+    # A running cluster keeps its mode, since its pods may share a host, and their volumes may be local.
+    running_rules = running_pod.get("affinity", {}).get("podAntiAffinity", {})
+    is_required = not running_pod or term in running_rules.get(
+        "requiredDuringSchedulingIgnoredDuringExecution", ()
+    )
+    mode = spec.get("separateHosts", "required" if is_required else "preferred")
     affinity = deepcopy(spec.get("affinity", {}))
     rules = affinity.setdefault("podAntiAffinity", {})
     rules.setdefault(f"{mode}DuringSchedulingIgnoredDuringExecution", []).append(

@@ -7,7 +7,6 @@ with an empty volume joins. So a lost volume never leads to a second cluster.
 
 from __future__ import annotations
 
-import json
 import signal
 import sys
 from collections.abc import Iterable
@@ -18,8 +17,9 @@ import trio
 
 from quorate.ops.cli.common import administer
 from quorate.ops.cli.exits import Failure, notice
-from quorate.ops.kubernetes.api import Api, ApiError, Unreachable, path_of
+from quorate.ops.kubernetes.api import Api, ApiError, Object, Unreachable
 from quorate.ops.kubernetes.cluster_client import retry_until_done
+from quorate.ops.kubernetes.founding import CHECK_S, PAUSE_S, Founding
 from quorate.ops.kubernetes.leaving import cancel_removal
 from quorate.ops.kubernetes.lineage import CLUSTER_KEY, FOUNDERS_KEY, may_serve, read_lineage
 from quorate.ops.kubernetes.own_volume import OwnVolume
@@ -35,10 +35,6 @@ from quorate.shards.storage.store.directory import find_extra_node_stores, may_b
 from quorate.shards.storage.store.set_aside import delete_store
 from quorate.shards.storage.store.small_file import SmallFileDamaged, read_small_file
 
-PAUSE_S: Final = 2.0
-_CHECK_S: Final = 15.0
-"""Seconds between a pod's checks that its cluster has not been replaced by a restored or recovered
-cluster."""
 _OWN_NODE_TIMEOUT_S: Final = 60.0
 """Seconds for which a pod tries to reach its own node. DNS may still have the pod's previous address for 30
 s."""
@@ -95,15 +91,6 @@ def read_volume(data: Path) -> Volume:
     )
 
 
-class Scale(NamedTuple):
-    """The stateful set's replica count, and whether the cluster is bootstrapped, as read from the API
-    server."""
-
-    replicas: int
-    founded: bool
-    """Whether the cluster exists."""
-
-
 class NodeStartup:
     """The startup steps of one pod's node: bootstrap a cluster, join it, or restart from the volume."""
 
@@ -111,21 +98,21 @@ class NodeStartup:
         """``options`` has the node's settings, including its directory, but not its name, initial members or
         join addresses."""
         self._api: Final = api
-        self._namespace: Final = namespace
+        self._founding: Final = Founding(api, namespace, place)
         self._place: Final = place
         self._options: Final = options
         self._founders: Final = founders
         self._data: Final = Path(options.data or "")
         self._client_port: Final = parse_address(options.listen or "", "listen").port
         self._peer_port: Final = parse_address(options.peer or "", "peer").port
-        self.volume: Final = OwnVolume(api, namespace, place, self._data, peer_port=self._peer_port)
+        self._volume: Final = OwnVolume(api, namespace, place, self._data)
         self._tls: Final = Tls(options.tls_ca, options.tls_cert, options.tls_key) if options.tls_ca else None
 
-    async def options(self, backup: Path | None, *, strict: bool = False) -> dict[str, Any]:
+    async def options(self, backup: Path | None) -> dict[str, Any]:
         """Returns the settings that connect the node to its cluster: either the initial members, or the
         members to join. If the volume is empty and there is no cluster yet, first restores ``backup`` onto
-        the volume. With ``strict``, raises Failure if the volume already has data that is not from
-        ``backup``. Also raises Failure for an unusable volume."""
+        the volume. Raises Failure for an unusable volume, and if the volume already has data that is not from
+        ``backup``."""
         place = self._place
         node_settings: dict[str, Any] = {
             "name": place.name,
@@ -157,7 +144,7 @@ class NodeStartup:
                 notice(f"files that were not the node's are now in {foreign_files_dir}")
             volume = Volume()
         if volume.is_member:
-            await self._check_volume(backup, strict=strict)
+            await self._check_volume(backup)
         if volume.founders:
             # The replicas setting applies only to a new cluster. If it was raised later, it must not keep
             # this pod from starting.
@@ -173,73 +160,82 @@ class NodeStartup:
         async with serve_health(health, [place.host(place.ordinal)], lambda: _PREPARING):
             return {**node_settings, **await self._bootstrap_or_join_options(volume, backup)}
 
-    async def _check_volume(self, backup: Path | None, *, strict: bool) -> None:
+    async def _check_volume(self, backup: Path | None) -> None:
         """Raises Failure if the volume's data is not the data that this pod should serve, for example because
         it belongs to another cluster."""
-        from quorate.ops.kubernetes.restored import forget_backup, is_restored  # loads the store
+        from quorate.ops.kubernetes.restored import (
+            accept_request,
+            forget_backup,
+            identify_request,
+        )  # loads the store
 
-        pod, record = self._place.name, await self.volume.find_founding()
+        pod, record = self._place.name, await self._volume.find(self._founding.path)
         recorded = record.get("data") or {}
-        await self.volume.refuse_copy(record)
+        await self._volume.refuse_copy(record)
         if not may_serve(await trio.to_thread.run_sync(read_lineage, self._data), recorded):
-            patch = json.dumps({"data": {CLUSTER_KEY: None, FOUNDERS_KEY: None}})
+            command = self._founding.format_patch({CLUSTER_KEY: None, FOUNDERS_KEY: None})
             raise Failure(
                 f"the volume of {pod} is left from another cluster. If you do not need its data, delete the "
                 f"claim data-{pod} and the pod. To run that cluster instead, stop all pods, remove the "
-                "volumes of the present cluster, and run "
-                f"`kubectl -n {self._namespace} patch configmap {self._record_name} -p '{patch}'`"
+                f"volumes of the present cluster, and run {command}"
             )
         if backup is None:
             await trio.to_thread.run_sync(forget_backup, self._data)
             return
-        is_running = FOUNDED_KEY in recorded
-        if not record or (is_running and RESTORE_KEY in recorded):
-            # Skip the restore check. If the API server is down, the node must still start. If the controller
-            # manages the cluster, the controller reports an ignored restore itself.
-            return
-        if await trio.to_thread.run_sync(lambda: is_restored(self._data, backup, is_running=is_running)):
-            notice(f"{pod} continues with the data on its volume, and does not restore {backup} again")
-        elif strict:
+        if FOUNDED_KEY in recorded and RESTORE_KEY in recorded:
+            return  # The controller manages the cluster, and reports an ignored restore itself.
+        request = identify_request(await self._volume.find(self._founding.set_path) if record else {})
+        is_founded = FOUNDED_KEY in recorded or not record
+        if not await trio.to_thread.run_sync(
+            lambda: accept_request(self._data, backup, request, is_founded=is_founded)
+        ):
+            # The refusal must also hold at a restart during which the API server is down.
+            await trio.to_thread.run_sync(forget_backup, self._data)
             raise Failure(
                 f"cannot restore {backup}: the volume of {pod} already has data. Restore under another name. "
                 "To continue with this data instead, remove `restore` from the values, and delete the pod"
             )
-        else:
-            log.warning(
-                "the backup is not restored, since the volume already has data; restore under another name",
-                backup=str(backup),
-            )
+        notice(f"{pod} continues with the data on its volume, and does not restore {backup} again")
 
     async def _bootstrap_or_join_options(self, volume: Volume, backup: Path | None) -> dict[str, Any]:
         """Returns the settings for a node that has no cluster yet: the initial members, or the members to
         join. If it restores ``backup`` instead, returns an empty dict. Raises Failure."""
-        place = self._place
-        scale = await self._fetch_scale()
-        if scale.founded or place.ordinal >= self._founders:
-            count = max(scale.replicas, self._founders)
+        place, founding = self._place, self._founding
+        stateful_set, record = await founding.fetch(founding.set_path), await founding.fetch(founding.path)
+        await self._volume.refuse_foreign()
+        is_founded = FOUNDED_KEY in (record.get("data") or {})
+        if is_founded or place.ordinal >= self._founders:
+            count = max(stateful_set["spec"]["replicas"], self._founders)
+            advice = (
+                f"remove the cluster and all claims data-{place.stateful_set}-N, and delete the config map "
+                f"{founding.name} to begin anew, perhaps with a backup"
+            )
             if not place.other_ordinals(count):
                 raise Failure(
-                    f"{place.name} was the only node, and its volume is empty now, so the cluster's data is "
-                    f"lost; delete the config map {self._record_name} to begin anew, perhaps with a backup"
+                    f"the cluster has run before, but {place.name} is its only pod, and has an empty volume. "
+                    f"If no other claim has the data, {advice}"
                 )
-            if scale.founded:
+            if is_founded:
+                notice(f"the cluster exists, so {place.name} joins it. If all its volumes are lost, {advice}")
                 await self._replace_lost(volume, count)
             join = ",".join(f"{place.host(one)}:{self._peer_port}" for one in place.other_ordinals(count))
             return {"join": join}
+        await founding.refuse_leftover_claims(record, self._founders)
         if backup is not None:
-            await trio.to_thread.run_sync(self._restore, backup)
+            await trio.to_thread.run_sync(self._restore, backup, stateful_set)
             return {}
+        await founding.refuse_new_name(record)
         return {"cluster": self._peer_addresses([place.pod(one) for one in range(self._founders)])}
 
     def _peer_addresses(self, names: Iterable[str]) -> dict[str, str]:
         ordinals = {name: int(name.rpartition("-")[2]) for name in names}
         return {name: f"{self._place.host(one)}:{self._peer_port}" for name, one in ordinals.items()}
 
-    def _restore(self, backup: Path) -> None:
+    def _restore(self, backup: Path, stateful_set: Object) -> None:
         """Restores a backup into the node's directory. The new cluster uses the node's settings, and takes
         any unset settings from the backup."""
         from quorate.ops.commands.cluster.snapshot import restore
-        from quorate.ops.kubernetes.restored import choose_backup
+        from quorate.ops.kubernetes.restored import choose_backup, identify_request
 
         if self._founders > 1:
             raise Failure("--restore needs --founders 1: the other nodes join the restored one")
@@ -248,7 +244,7 @@ class NodeStartup:
             None if options.replicas is None else number_parser(NODES_MAX)(options.replicas, "replicas")
         )
         restore(
-            choose_backup(self._data, backup),
+            choose_backup(self._data, backup, identify_request(stateful_set)),
             self._data,
             name=self._place.name,
             groups=None if options.groups == "auto" else options.parse_option("groups"),
@@ -258,44 +254,23 @@ class NodeStartup:
 
     # --- What Kubernetes and the cluster know ---------------------------------------------------------------
 
-    @property
-    def _record_name(self) -> str:
-        return f"{self._place.stateful_set}-founding"
-
-    @property
-    def _record_path(self) -> str:
-        return path_of("v1", "configmaps", self._namespace, self._record_name)
-
-    async def _fetch_scale(self) -> Scale:
-        """Reads the stateful set and its config map, retrying until the API server answers. Raises Failure if
-        it refuses."""
-        path = path_of("apps/v1", "statefulsets", self._namespace, self._place.stateful_set)
-        while True:
-            try:
-                stateful_set = await self._api.request("GET", path)
-                record = await self._api.request("GET", self._record_path)
-                return Scale(stateful_set["spec"]["replicas"], FOUNDED_KEY in (record.get("data") or {}))
-            except ApiError as error:
-                if not error.is_temporary:
-                    text = f"the API server refuses what a new node needs to know: {error}"
-                    raise Failure(text) from None
-                notice(f"the API server is busy: {error}; trying again")
-            except Unreachable as error:
-                notice(f"{error}; trying again")
-            await trio.sleep(PAUSE_S)
-
     async def record(self) -> None:
         """Records in the config map that the cluster exists. Also records the current namespace and claim on
-        the volume. Call this once the node serves clients."""
+        the volume. Call this once the node serves clients. Raises Failure if the volume is a copy."""
+        last_reported = ""
         while True:
             try:
-                record = await self._api.request("GET", self._record_path)
+                record = await self._api.request("GET", self._founding.path)
                 if FOUNDED_KEY not in (record.get("data") or {}):
-                    await self._api.merge(self._record_path, {"data": {FOUNDED_KEY: "true"}})
-                await self.volume.record(record)
+                    await self._api.merge(self._founding.path, {"data": {FOUNDED_KEY: "true"}})
+                await self._volume.record(record)
                 return
             except (ApiError, Unreachable) as error:
-                log.warning("cannot record that the cluster exists", reason=str(error))
+                if str(error) != last_reported:
+                    last_reported = str(error)
+                    log.warning(
+                        "cannot record that the cluster exists, and in which claim", reason=str(error)
+                    )
             await trio.sleep(PAUSE_S)
 
     async def undo_scale_down(self) -> None:
@@ -307,12 +282,12 @@ class NodeStartup:
         """Writes the identity of this node's cluster to the config map, and then keeps checking the config
         map. Returns only if the config map names a different cluster."""
         lineage = await trio.to_thread.run_sync(read_lineage, self._data)
-        if CLUSTER_KEY not in lineage:
-            lineage |= await self._ask_for_id()
         is_recorded = False
         while True:
+            if CLUSTER_KEY not in lineage:
+                lineage |= await self._ask_for_id()
             try:
-                record = await self._api.request("GET", self._record_path)
+                record = await self._api.request("GET", self._founding.path)
                 recorded = record.get("data") or {}
                 if not may_serve(lineage, recorded):
                     return
@@ -321,12 +296,12 @@ class NodeStartup:
                 if desired.keys() - recorded.keys() or not (
                     is_recorded or desired.items() <= recorded.items()
                 ):
-                    version_check = {"resourceVersion": record["metadata"]["resourceVersion"]}
-                    await self._api.merge(self._record_path, {"metadata": version_check, "data": desired})
+                    await self._founding.update(record, desired)
                 is_recorded = True
+                await self._founding.record_name(record)
             except (ApiError, Unreachable) as error:
                 log.info("cannot check which cluster the pods serve", reason=str(error))
-            await trio.sleep(_CHECK_S if is_recorded else PAUSE_S)
+            await trio.sleep(CHECK_S if is_recorded else PAUSE_S)
 
     async def _ask_for_id(self) -> dict[str, str]:
         """Asks this pod's node for the cluster's id. Returns ``{CLUSTER_KEY: id}``, or an empty dict if the
@@ -364,21 +339,28 @@ class NodeStartup:
         )
 
 
-async def run(start: NodeStartup, options: Options, backup: Path | None, *, strict: bool = False) -> int:
+async def run(start: NodeStartup, options: Options, backup: Path | None) -> int:
     """Starts the node and runs it until a signal. Returns the exit code. Raises Failure."""
-    plan = Plan(merge(Options(**await start.options(backup, strict=strict)), options))
+    plan = Plan(merge(Options(**await start.options(backup)), options))
     sys.stderr.flush()
+
+    def stop(reason: str) -> None:
+        notice(f"stopping: {reason}")
+        signal.raise_signal(signal.SIGTERM)
+
+    async def record() -> None:
+        try:
+            await start.record()
+        except Failure as error:
+            stop(str(error))
 
     async def on_serving() -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(start.undo_scale_down)
-            await start.record()
+            nursery.start_soon(record)
             # Keep checking that the volume belongs to the right cluster. The check at startup misses the
             # problem if two clusters start at once, or if the API server is down.
             await start.wait_until_superseded()
-            notice("stopping: the volume is left from another cluster than the one that the other pods serve")
-            signal.raise_signal(signal.SIGTERM)
+            stop("the volume is left from another cluster than the one that the other pods serve")
 
-    code = await plan.run(until_eof=False, served=on_serving)
-    await start.volume.record_stop()
-    return code
+    return await plan.run(until_eof=False, served=on_serving)

@@ -123,21 +123,6 @@ def test_a_cluster_begins_with_the_backup_of_another_one(api: FakeKubernetes, tm
         assert (cluster["groups"], cluster["replicas"]) == (3, 5)
 
 
-def test_a_reinstallation_with_restore_in_its_values_continues_with_its_volume(
-    api: FakeKubernetes, tmp_path: Path
-) -> None:
-    backups = tmp_path / "backups"
-    backups.mkdir()
-    for count, restore in enumerate([(), ("--restore", str(backups))], start=1):
-        with Pods(api, "q", tmp_path, 1, *restore).followed() as pods:
-            scale(pods, 1)
-            pods.wait_until_ready(1)
-            assert quorate("snapshot", "save", str(backups), url=pods.url).returncode == 0
-            assert quorate("counter", "add", "starts", "1", url=pods.url).stdout == f"{count}\n"
-        api.remove(path("configmaps", "q-founding", "api/v1"))
-    assert "the backup is not restored" in pods.said(0)
-
-
 def test_an_initial_member_restarts_after_the_setting_for_replicas_was_raised(
     api: FakeKubernetes, tmp_path: Path
 ) -> None:
@@ -183,7 +168,7 @@ def test_a_pod_that_lost_its_volume_while_uninstalled_joins_its_cluster(
 
 
 def test_old_volumes_neither_replace_a_restore_nor_serve_beside_it(
-    api: FakeKubernetes, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    api: FakeKubernetes, tmp_path: Path
 ) -> None:
     backups, record = tmp_path / "backups", path("configmaps", "q-founding", "api/v1")
     backups.mkdir()
@@ -196,7 +181,6 @@ def test_old_volumes_neither_replace_a_restore_nor_serve_beside_it(
             assert quorate("snapshot", "save", str(backups), url=pods.url).returncode == 0
     api.remove(record)
     scale(pods, 1)
-    monkeypatch.setenv("QUORATE_STRICT_RESTORE", "1")
     restore = "--restore", str(min(backups.glob("*.backup")))
     with Pods(api, "q", tmp_path, 1, *restore).followed() as pods:
         wait_until(lambda: "already has data" in pods.said(0))

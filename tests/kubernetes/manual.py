@@ -17,4 +17,4 @@ def manual(text: str, page: str = "kubernetes") -> str:
 
 def production_values() -> dict[str, Any]:
     """The file ``shop.yaml``."""
-    return dict(yaml.safe_load(manual("protectClaims: true")))
+    return dict(yaml.safe_load(manual("bind: true")))

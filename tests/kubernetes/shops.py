@@ -160,6 +160,7 @@ class Shop(abc.ABC):
     def __init__(self, namespace: Namespace, name: str = "shop") -> None:
         self.namespace, self.name = namespace, name
         self.values: Object = {**SMALL, "tls": {"secretName": f"{name}-tls"}, "replicas": 3}
+        self.values["separateHosts"] = "preferred"  # Tests run more pods than there are hosts.
         self.release, self.tag = ROOT, "test"
 
     @abc.abstractmethod
@@ -253,6 +254,9 @@ class Shop(abc.ABC):
         """The feature level."""
         return int(json.loads(self.quorate("status", "-w", "json"))["level"])
 
+    def has_access_control(self) -> bool:
+        return bool(json.loads(self.quorate("access", "show", "-w", "json"))["on"])
+
     def counter(self) -> int:
         return int(self.quorate("counter", "get", "turns"))
 
@@ -284,12 +288,10 @@ class ChartShop(Shop):
     def apply(self, **values: object) -> None:
         self.values |= values
         own = {"image": {"tag": self.tag}, "backup": {"schedule": "@yearly"}}
-        if "database" not in self.values:
-            own["protectClaims"] = True
         self.namespace.helm(self.name, self.release / CHARTS / "quorate", {**self.values, **own})
 
     def restore(self, claim: str) -> None:
-        self.change(replicas=1, restore={"claimName": claim, "strict": True})
+        self.change(replicas=1, restore={"claimName": claim})
         del self.values["restore"]
         self.change(replicas=3)
 

@@ -23,8 +23,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.long("kubernetes")]
 CHARTS = ROOT / "ops" / "deploy" / "helm"
 HOST = "kubernetes.io/hostname"
 PLAIN = {"allowPlaintext": True}
-PROTECTED = {**PLAIN, "protectClaims": True}
-ON_DATABASE = {**PLAIN, "database": {"secretName": "shop-db"}}
+ON_DATABASE = {**PLAIN, "database": {"secretName": "shop-db", "schema": "quorate"}}
 BACKUP = {"backup": {"schedule": "@yearly"}}
 
 
@@ -101,10 +100,11 @@ class Shop:
         return self.kubernetes.get(self.namespace, *arguments)
 
     def deployer(self, *more_kinds: str) -> str:
-        """Creates an account with the least rights that the previous chart needs. Returns Helm's option."""
+        """Creates an account with the least rights that the chart needs. Returns Helm's option."""
         kinds = "configmaps,services,serviceaccounts,roles,rolebindings,pdb,networkpolicies,statefulsets"
         for role, verbs, resources in (
             ("objects", "get,create,patch,delete", ",".join([kinds, *more_kinds])),
+            ("claims", "get,patch", "pvc"),
             ("releases", "*", "secrets"),
         ):
             self.kubectl("create", "role", role, f"--verb={verbs}", f"--resource={resources}")
@@ -143,16 +143,39 @@ def test_pods_get_different_hosts_without_zone_labels(shop: Shop, install: Insta
 
 
 @both
-def test_pods_share_the_only_host(shop: Shop, install: Install) -> None:
-    install(shop, {**PLAIN, "nodeSelector": {HOST: "a"}})
+def test_pods_may_share_the_only_host(shop: Shop, install: Install) -> None:
+    install(shop, {**PLAIN, "separateHosts": "preferred", "nodeSelector": {HOST: "a"}})
     assert shop.placed() == ["a", "a", "a"]
 
 
 @both
-def test_a_pod_waits_if_separate_hosts_are_required(shop: Shop, install: Install) -> None:
-    install(shop, {**PLAIN, "replicas": 4, "separateHosts": "required"})
+def test_a_pod_of_a_new_cluster_waits_for_a_host_of_its_own(shop: Shop, install: Install) -> None:
+    install(shop, {**PLAIN, "replicas": 4})
     wait_until(lambda: "3 node(s) didn't match pod anti-affinity" in json.dumps(shop.pods()))
     assert shop.placed() == ["a", "b", "c"]
+
+
+@pytest.mark.parametrize("is_previous", [False, True])
+@pytest.mark.parametrize("values", [PLAIN, ON_DATABASE], ids=["volumes", "database"])
+def test_only_a_new_release_requires_separate_hosts(
+    shop: Shop, previous: Path, values: Object, is_previous: bool
+) -> None:
+    shop.helm(values, chart=(previous if is_previous else CHARTS) / "quorate")
+    for _ in range(2):
+        shop.kubectl("delete", "statefulset/shop", "--cascade=orphan")
+        shop.helm(values)
+        [rule] = shop.get("statefulset/shop")["spec"]["template"]["spec"]["affinity"]["podAntiAffinity"]
+        assert rule.startswith("preferred" if is_previous else "required")
+
+
+@pytest.mark.parametrize("is_previous", [False, True])
+def test_only_the_pods_of_a_previous_release_take_the_default_schema_unchecked(
+    shop: Shop, previous: Path, is_previous: bool
+) -> None:
+    values = {**PLAIN, "database": {"secretName": "shop-db"}}
+    shop.helm(values, chart=(previous if is_previous else CHARTS) / "quorate")
+    shop.helm(values)
+    assert ("--database-schema=quorate" in str(shop.get("statefulset/shop")["spec"])) == is_previous
 
 
 @pytest.mark.parametrize("install", [Shop.helm, Shop.template, Shop.controller])
@@ -198,7 +221,9 @@ def test_binding_the_claim_repairs_a_release_that_timed_out(shop: Shop) -> None:
     assert shop.get("pvc/shop-backup")["status"]["phase"] == "Bound"
 
 
-def test_the_values_of_the_previous_release_create_no_further_objects(shop: Shop, previous: Path) -> None:
+def test_the_values_of_the_previous_release_create_only_one_further_config_map(
+    shop: Shop, previous: Path
+) -> None:
     """Any further object could exceed the rights, quotas or policies that sufficed before."""
 
     def objects(charts: Path) -> set[tuple[str, str]]:
@@ -207,7 +232,8 @@ def test_the_values_of_the_previous_release_create_no_further_objects(shop: Shop
         assert not release.get("hooks")
         return {(one["kind"], one["metadata"]["name"]) for one in yaml.safe_load_all(release["manifest"])}
 
-    assert objects(CHARTS) == objects(previous)
+    [(kind, name)] = objects(CHARTS) ^ objects(previous)
+    assert (kind, name.rpartition("-")[0]) == ("ConfigMap", "shop-name")
 
 
 @pytest.mark.parametrize("option", ["--api-versions=batch/v1/Job", "--validate"])
@@ -233,7 +259,7 @@ def test_a_previous_release_on_one_host_upgrades_in_place(
     kinds = "statefulsets,services,pvc,cronjobs,roles,configmaps"
     before, context = shop.uids(kinds), shop.pods()[0]["spec"]["securityContext"]
     shop.helm(values, option)
-    assert shop.uids(kinds) == before
+    assert shop.uids(kinds) >= before
     shop.kubectl("delete", "pod", "shop-2", "--force", "--wait=false")
     assert shop.placed() == ["a", "a", "a"]
     pod = shop.get("pod/shop-2")["spec"]
@@ -244,7 +270,7 @@ def test_a_previous_release_on_one_host_upgrades_in_place(
 @pytest.mark.parametrize(
     "more", [{"replicas": 4}, {"replicas": 1, "restore": {"claimName": "old"}}, BACKUP], ids=str
 )
-def test_the_account_that_deployed_the_previous_release_needs_no_further_rights(
+def test_the_account_that_deployed_the_previous_release_needs_only_rights_on_claims(
     shop: Shop, previous: Path, more: Object
 ) -> None:
     values = {**PLAIN, **more}
@@ -340,26 +366,52 @@ def test_backups_prefer_the_selected_hosts(shop: Shop, install: Install, selecte
 
 @both
 def test_nodes_may_protect_only_their_own_claims(shop: Shop, install: Install) -> None:
-    install(shop, PROTECTED if install is Shop.helm else PLAIN)
+    install(shop, PLAIN)
     account = f"--as=system:serviceaccount:{shop.namespace}:shop"
     ask = "kubectl", "-n", shop.namespace, "auth", "can-i", account, "patch"
     shop.kubernetes.run(*ask, "pvc/data-shop-2")
     shop.kubernetes.run(*ask, "pvc/data-other-2", fails=True)
 
 
-def test_a_reinstallation_bootstraps_no_cluster_beside_the_volume_of_a_later_pod(shop: Shop) -> None:
+@pytest.mark.parametrize("values", [PLAIN, ON_DATABASE], ids=["volumes", "database"])
+def test_the_record_of_a_cluster_outlives_its_release(shop: Shop, values: Object) -> None:
+    assert "has run before" not in shop.helm(values)
+    shop.kubectl("patch", "configmap", "shop-founding", "-p", '{"data": {"founded": "true"}}')
+    shop.kubernetes.helm("-n", shop.namespace, "uninstall", "shop")
+    restore = {**PLAIN, "replicas": 1, "restore": {"claimName": "old"}}
+    assert "already has data" in shop.helm(restore, fails=True)
+    assert "has run before" in shop.helm(values)
+    assert shop.get("configmap/shop-founding")["data"] == {"founded": "true"}
+
+
+def test_the_chart_gives_no_pod_another_applications_claim(shop: Shop) -> None:
     spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
     shop.kubernetes.create(shop.namespace, resource("PersistentVolumeClaim", "data-shop-1", spec=spec))
-    shop.helm({**PLAIN, "replicas": 2}, "--dry-run=server")
-    assert "data-shop-1 is left" in shop.helm({**PROTECTED, "replicas": 2}, fails=True)
-    shop.kubernetes.create(shop.namespace, resource("PersistentVolumeClaim", "data-shop-0", spec=spec))
-    shop.helm({**PROTECTED, "replicas": 2})
+    assert "data-shop-1 may belong to another" in shop.helm(PLAIN, fails=True)
+    shop.helm({**PLAIN, "replicas": 1})
+    assert "data-shop-1 may belong to another" in shop.helm(PLAIN, fails=True)
+    shop.kubectl("label", "pvc/data-shop-1", "app.kubernetes.io/name=quorate")
+    shop.helm(PLAIN)
 
 
-def test_a_restore_warns_of_kept_claims(shop: Shop) -> None:
-    restore = {"claimName": "old", "strict": True}
-    assert "the backup is NOT restored" in shop.helm({**PLAIN, "replicas": 1, "restore": restore})
-    assert "QUORATE_STRICT_RESTORE" in shop.kubectl("get", "statefulset", "shop", "-o", "json")
+@pytest.mark.parametrize(
+    ("chart", "name", "namespace"),
+    [
+        ("quorate", "no", "2026"),
+        ("quorate-controller", "1", "2027"),
+        ("quorate-controller", "shop.v2", "true"),
+    ],
+)
+def test_odd_names_install(kubernetes: ControlPlane, chart: str, name: str, namespace: str) -> None:
+    values = "allowPlaintext=true,backup.schedule=@yearly" if chart == "quorate" else "allNamespaces=true"
+    options = "-n", namespace, "--create-namespace", "--skip-crds", "--set", f"{values},replicas=0"
+    kubernetes.helm("install", name, str(CHARTS / chart), *options)
+
+
+def test_the_notes_say_how_a_program_gets_its_user(shop: Shop) -> None:
+    notes = shop.helm({"tls": {"secretName": "shop-tls"}})
+    for line in manual("quorate user set app").splitlines()[-2:]:
+        assert line.replace("prod", shop.namespace) in notes
 
 
 def test_a_running_cluster_refuses_only_a_new_restore(shop: Shop) -> None:
@@ -393,6 +445,7 @@ def test_the_chart_keeps_a_cluster_with_its_data(shop: Shop) -> None:
         (ON_DATABASE, {"database": {"schema": "other"}}, "the schema cannot change"),
         (ON_DATABASE, {"stopSeconds": 60}, "stopSeconds does not apply"),
         (ON_DATABASE, {"settings": {"leaders": "spread"}}, "settings.leaders does not apply"),
+        (ON_DATABASE, {"database": {"schema": None}}, "schema: Required"),
         (PLAIN, {"replicas": 100}, "spec.replicas"),
     ],
 )

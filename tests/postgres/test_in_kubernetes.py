@@ -20,7 +20,7 @@ from tests.helpers.waiting import wait_until
 pytestmark = [pytest.mark.cluster, pytest.mark.long("kubernetes")]
 STATEFUL_SET = path("statefulsets", "shop")
 ON_VOLUMES = {"allowPlaintext": True}
-ON_DATABASE = {**ON_VOLUMES, "database": {"secretName": "shop-db"}}
+ON_DATABASE = {**ON_VOLUMES, "database": {"secretName": "shop-db", "schema": "shop"}}
 
 
 @pytest.fixture

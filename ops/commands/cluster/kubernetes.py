@@ -18,8 +18,9 @@ from quorate.ops.cli.exits import DONE, Failure
 from quorate.ops.cli.program import App, Parameter
 from quorate.ops.kubernetes.first_process import continue_as_child, redirect_notices_to_pod_log
 from quorate.ops.nodes.config_file import read_file
+from quorate.ops.nodes.database import DATABASE_VARIABLE, Schema, url_of_environment
 from quorate.ops.nodes.hosts import Address, parse_address
-from quorate.ops.nodes.options import Options
+from quorate.ops.nodes.options import Failover, Options, merge
 from quorate.ops.nodes.own_address import find_own_address
 from quorate.shards.replica.system.hosts import KUBERNETES_HOST
 from quorate.shards.requirements import require_rocksdb
@@ -28,6 +29,7 @@ app: Final = App("kubernetes", help="Run nodes and clusters in Kubernetes.")
 
 CONFIG: Final = Path("/etc/quorate/quorate.toml")
 DATA: Final = Path("/var/lib/quorate/node")
+CACHE: Final = Path("/var/lib/quorate/cache")
 _LABEL_MAX: Final = 63
 Hosts = Annotated[str, Parameter(metavar="PATTERN")]
 Server = Annotated[str | None, Parameter(metavar="URL")]
@@ -66,8 +68,8 @@ def node(
     zone
         The zone of the pod's host. Each group's replicas are spread over the zones.
     restore
-        Backup to start from, if there is no cluster yet. It needs `--founders 1`. A node whose volume has
-        other data continues with that data; with QUORATE_STRICT_RESTORE=1, it fails instead.
+        Backup to start from, if there is no cluster yet. It needs `--founders 1`. The command fails if
+        the volume has other data.
     pod
         The pod's name. Default: the host name.
     namespace
@@ -88,9 +90,77 @@ def node(
 
     async def main() -> int:
         start = NodeStartup(connect(server), resolve_namespace(namespace), place, options, founders)
-        return await run(start, options, restore, strict=os.environ.get("QUORATE_STRICT_RESTORE") == "1")
+        return await run(start, options, restore)
 
     return run_process(options, main)
+
+
+@app.command
+def serve(
+    *,
+    hosts: Hosts,
+    config: Path = CONFIG,
+    data: Annotated[Path, Parameter(metavar="DIR")] = CACHE,
+    database_schema: Schema | None = None,
+    database_failover: Failover | None = None,
+    takeover: Annotated[str | None, Parameter(metavar="DURATION")] = None,
+    pod: str | None = None,
+    namespace: str | None = None,
+    server: Server = None,
+) -> int:
+    """Run the process of a StatefulSet's pod on the database in QUORATE_DATABASE, until interrupted.
+
+    The first pod records the cluster's id in a ConfigMap. From then on, the command fails if the schema is
+    empty, or holds another cluster. Otherwise it acts like `quorate serve`.
+
+    Parameters
+    ----------
+    hosts
+        Host name of each pod, as in {pod}.quorate-nodes.
+    config
+        The process's settings, without name, data and advertise.
+    data
+        Directory for its cache.
+    database_schema
+        The cluster's schema. Default: quorate, unless another cluster is there.
+    database_failover
+        As for `quorate serve`.
+    takeover
+        As for `quorate serve`.
+    pod
+        The pod's name. Default: the host name.
+    namespace
+        The pod's namespace. Default: that of its service account.
+    server
+        Address of the API server. Default: that of the pod's cluster.
+    """
+    continue_as_child()
+    require_rocksdb()
+    from quorate.ops.kubernetes.api import connect, resolve_namespace
+    from quorate.ops.kubernetes.pods import PodIdentity
+    from quorate.ops.nodes.event_loop import run_process
+    from quorate.ops.nodes.host_processes import Plan
+
+    if (url := url_of_environment()) is None:
+        raise Failure(f"{DATABASE_VARIABLE} is empty: check database.secretName and database.key")
+    shared = read_file(config, with_data=False)
+    place = PodIdentity(pod or socket.gethostname(), hosts)
+    own = Options(
+        name=place.name,
+        data=str(data),
+        advertise=f"{place.host(place.ordinal)}:{parse_address(shared.listen or '', 'listen').port}",
+        database=url,
+        database_schema=database_schema,
+        database_failover=database_failover,
+        takeover=takeover,
+    )
+    plan = Plan(merge(own, shared))
+    logs.configure(plan.settings.log_level)
+    from quorate.ops.kubernetes.database_pod import DatabasePod  # The plan has checked for the driver.
+
+    return run_process(
+        plan.options, DatabasePod(connect(server), resolve_namespace(namespace), place, plan).run
+    )
 
 
 @app.command

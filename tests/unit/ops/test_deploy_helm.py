@@ -40,7 +40,7 @@ needs_helm = pytest.mark.skipif(
 IGNORED = {"annotations", "labels", "namespace", "ownerReferences"}
 """What the chart and the controller write differently, or only one of them."""
 SECURED = {"tls": {"secretName": "certificates"}}
-ON_DATABASE = {**SECURED, "database": {"secretName": "shop-db"}}
+ON_DATABASE = {**SECURED, "database": {"secretName": "shop-db", "schema": "shop"}}
 SETS: dict[str, Object] = {
     "plaintext": {"allowPlaintext": True},
     "secured": SECURED,
@@ -62,7 +62,7 @@ SETS: dict[str, Object] = {
         "tolerations": [{"key": "db", "operator": "Exists"}],
         "networkPolicy": {"clients": [{"namespaceSelector": {}}]},
     },
-    "usual": {**SECURED, **USUAL, "separateHosts": "required", "backup": {"schedule": "@daily"}},
+    "usual": {**SECURED, **USUAL, "separateHosts": "preferred", "backup": {"schedule": "@daily"}},
     "usual database": {**ON_DATABASE, **USUAL},
     "database": ON_DATABASE,
     "full database": {
@@ -103,8 +103,11 @@ def helm(*arguments: str, values: Object, chart: str = "quorate") -> subprocess.
     )
 
 
-def render(values: Object, chart: str = "quorate") -> list[Object]:
-    done = helm("template", "shop", "-n", "prod", "--api-versions=batch/v1/Job", values=values, chart=chart)
+def render(
+    values: Object, chart: str = "quorate", name: str = "shop", namespace: str = "prod"
+) -> list[Object]:
+    options = "-n", namespace, "--api-versions=batch/v1/Job", "--kube-version=1.36.0"
+    done = helm("template", name, *options, values=values, chart=chart)
     assert done.returncode == 0, done.stderr
     return [one for one in yaml.safe_load_all(done.stdout) if one]
 
@@ -173,13 +176,11 @@ def test_a_pod_that_hangs_is_killed_soon_and_one_that_leaves_has_time() -> None:
     assert pod["terminationGracePeriodSeconds"] >= 3600
 
 
-def test_pods_on_a_database_have_no_claims_no_peers_and_no_rights() -> None:
+def test_pods_on_a_database_have_no_claims_and_no_peers() -> None:
     found = {(one["kind"], one["metadata"]["name"]): one for one in made(ON_DATABASE)}
-    assert not {"Role", "RoleBinding", "PersistentVolumeClaim"} & {kind for kind, _ in found}
-    assert not re.search("peer|7500|founding|Claim|preStop", json.dumps(list(found.values())))
+    assert not re.search("peer|7500|[Cc]laim|preStop", json.dumps(list(found.values())))
     stateful_set = found["StatefulSet", "shop"]["spec"]
     assert stateful_set["replicas"] == 2
-    assert stateful_set["template"]["spec"]["automountServiceAccountToken"] is False
     assert {"name": "data", "emptyDir": {}} in stateful_set["template"]["spec"]["volumes"]
 
 
@@ -205,16 +206,39 @@ def test_the_secret_with_the_url_reaches_only_the_variable_of_the_nodes() -> Non
 
 
 @pytest.mark.parametrize("name", ["database", "full database"])
-def test_a_pod_on_a_database_has_arguments_that_serve_accepts(name: str) -> None:
+def test_a_pod_on_a_database_has_arguments_that_its_command_accepts(name: str) -> None:
     [pod] = [one["spec"]["template"]["spec"] for one in made(SETS[name]) if one["kind"] == "StatefulSet"]
-    words = [word.replace("$(POD)", "shop-0") for word in pod["containers"][0]["args"]]
-    command, _, rest = build().find(words)
+    command, _, rest = build().find(pod["containers"][0]["args"])
     assert isinstance(command, Command)
-    options = command.bind(rest)[1]["options"]
-    given = SETS[name]["database"]
-    assert options.database_schema == given.get("schema", "quorate")
-    assert options.database_failover == given.get("failover")
-    assert options.takeover == given.get("takeover")
+    options, given = command.bind(rest)[1], SETS[name]["database"]
+    assert options["database_schema"] == given["schema"]
+    assert options.get("database_failover") == given.get("failover")
+    assert options.get("takeover") == given.get("takeover")
+
+
+def rebuilt(values: Object, running: Object | None) -> Object:
+    """The stateful set that the controller makes of ``values``, if it finds ``running``."""
+    return list(ClusterObjects(cluster(values), "quorate:new").all(2, running))[-1]
+
+
+@pytest.mark.parametrize(("image", "word"), [("quorate:1.3.0", "serve"), ("quorate:new", "kubernetes")])
+def test_pods_on_a_database_keep_their_command_while_their_image_is_pinned(image: str, word: str) -> None:
+    running = {
+        "spec": {"template": {"spec": {"containers": [{"image": "quorate:1.3.0", "args": ["serve"]}]}}}
+    }
+    [container] = rebuilt({**ON_DATABASE, "image": image}, running)["spec"]["template"]["spec"]["containers"]
+    command, _, rest = build().find(container["args"])
+    assert isinstance(command, Command)
+    command.bind(rest)
+    assert container["args"][0] == word
+
+
+@pytest.mark.parametrize("mode", ["preferred", "required"])
+def test_the_controller_requires_separate_hosts_unless_a_running_cluster_does_not(mode: str) -> None:
+    values = {**SECURED, "affinity": USUAL["affinity"]}
+    running = rebuilt({**values, "separateHosts": mode}, None)
+    assert rebuilt(values, running) == running
+    assert (rebuilt(values, None) == running) == (mode == "required")
 
 
 def test_scaling_a_cluster_on_a_database_changes_only_the_count() -> None:
@@ -397,10 +421,15 @@ def test_the_chart_of_the_controller_renders_to_objects_that_kubernetes_accepts(
 
 
 def comparable(objects: list[Object]) -> dict[tuple[str, str], Object]:
-    """The objects by kind and name, without what differs: their owners and the hash of the settings."""
+    """The objects by kind and name, without what differs: their owners, the hash of the settings, and the
+    record of a release's name."""
     found = {}
     for one in objects:
         metadata = one["metadata"]
+        if metadata["name"].startswith("shop-name-"):
+            continue
+        if one["kind"] == "Role":
+            one["rules"] = [rule for rule in one["rules"] if "shop-name-" not in str(rule)]
         if one["kind"] == "StatefulSet":
             del one["spec"]["template"]["metadata"]["annotations"]["quorate.internal/settings"]
         own = {name: value for name, value in metadata.items() if name not in IGNORED}
@@ -411,7 +440,7 @@ def comparable(objects: list[Object]) -> dict[tuple[str, str], Object]:
 @needs_helm
 @pytest.mark.parametrize("name", OF_BOTH)
 def test_the_chart_and_the_controller_make_the_same_cluster(name: str) -> None:
-    chart = comparable(render({**SETS[name], "protectClaims": True}))
+    chart = comparable(render(SETS[name]))
     controller = comparable(made(SETS[name]))
     assert set(chart) == set(controller)
     for key, one in chart.items():
@@ -419,10 +448,57 @@ def test_the_chart_and_the_controller_make_the_same_cluster(name: str) -> None:
 
 
 @needs_helm
-def test_protecting_the_claims_restarts_the_pods() -> None:
-    objects = render(SECURED) + render({**SECURED, "protectClaims": True})
-    before, after = [one["spec"]["template"] for one in objects if one["kind"] == "StatefulSet"]
-    assert before != after
+@pytest.mark.parametrize("is_on", [False, True])
+def test_the_values_of_release_1_3_cannot_turn_a_safeguard_off(is_on: bool) -> None:
+    values = SETS["restored"]
+    previous = {"protectClaims": is_on, "restore": {**values["restore"], "strict": is_on}}
+    assert render(values | previous) == render(values)
+
+
+@needs_helm
+def test_a_standby_may_reach_every_port_of_the_active_pod_that_clients_may_reach() -> None:
+    found = comparable(render({**ON_DATABASE, "apis": {"grpc": True, "etcd": True}}))
+    among_pods, _, of_clients, _ = found["NetworkPolicy", "shop"]["spec"]["ingress"]
+    assert among_pods["ports"] == of_clients["ports"] == [{"port": one} for one in ("client", 2379, 7800)]
+
+
+@needs_helm
+@pytest.mark.parametrize("word", ["2026", "1e3", "010", "no", "null"])
+@pytest.mark.parametrize("kind", ["volumes", "issuer", "database", "controller"])
+def test_a_name_that_yaml_would_read_as_no_text_stays_a_text(word: str, kind: str) -> None:
+    def render_with(name: str) -> list[Object]:
+        claim = {"className": name}
+        common = {"serviceMonitor": {"enabled": True}, "backup": {"schedule": "@daily", **claim}}
+        secured = {"tls": {"secretName": name}}
+        values = {
+            "volumes": {**common, **secured, "replicas": 1, "storage": claim, "restore": {"claimName": name}},
+            "issuer": {**common, "tls": {"issuer": {"name": name}}},
+            "database": {**common, **secured, "database": {"secretName": name, "ca": {"secretName": name}}},
+            "controller": {**secured, "allNamespaces": True},
+        }[kind]
+        return render(values, "quorate-controller" if kind == "controller" else "quorate", name, name)
+
+    assert json.dumps(render_with(word), sort_keys=True) == json.dumps(
+        render_with("placeholder"), sort_keys=True
+    ).replace("placeholder", word)
+
+
+@needs_helm
+@pytest.mark.parametrize(
+    ("chart", "name", "reason"),
+    [
+        ("quorate", "shop.v2", "has a dot.* fullnameOverride=shop-v2"),
+        ("quorate", "2shop", "begins with a digit"),
+        ("quorate", "kubernetes", "would hide the API server"),
+        ("quorate", "s" * 46, "has 46 characters"),
+        ("quorate-controller", "s" * 53, "has 65 characters"),
+    ],
+)
+def test_a_name_that_cannot_work_is_refused_with_its_cause(chart: str, name: str, reason: str) -> None:
+    values = SECURED if chart == "quorate" else {"nameOverride": "coordinator"}
+    done = helm("template", name, "--kube-version=1.35.0", values=values, chart=chart)
+    assert re.search(reason, done.stderr)
+    render(values | {"fullnameOverride": "shop"}, chart, name)
 
 
 @needs_helm
@@ -506,6 +582,7 @@ def test_an_overridden_name_replaces_that_of_the_release_everywhere(
     if chart == "quorate":  # The record of the name must be found without knowing that name.
         [record] = [one for one in objects if one.get("data") == {"name": name}]
         objects.remove(record)
+        objects = json.loads(json.dumps(objects).replace(record["metadata"]["name"], ""))
     assert all(one["metadata"]["name"].startswith(name) for one in objects)
     assert {one["metadata"]["namespace"] for one in objects} == {"prod"}
     assert "shop" not in json.dumps(objects).replace(name, "")

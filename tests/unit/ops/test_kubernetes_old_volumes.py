@@ -10,7 +10,7 @@ import trio
 from quorate.ops.cli.exits import Failure
 from quorate.ops.kubernetes.lineage import may_serve, read_lineage
 from quorate.ops.kubernetes.pods import PodIdentity
-from quorate.ops.kubernetes.restored import choose_backup, forget_backup, is_restored
+from quorate.ops.kubernetes.restored import choose_backup
 from quorate.ops.kubernetes.starting import NodeStartup, read_volume
 from quorate.ops.nodes.options import Options
 from quorate.shards.runtime.process.siblings import record_recovered_cluster
@@ -29,21 +29,12 @@ def test_a_recovered_volume_serves_and_shuts_out_the_former_members(tmp_path: Pa
     assert [may_serve(volume, recovered) for volume in (founder, joined, recovered)] == [False, False, True]
 
 
-def test_a_restore_may_stay_in_the_values_but_a_new_one_is_noticed(tmp_path: Path) -> None:
-    data = tmp_path / "data"
+def test_a_restore_takes_the_newest_backup_and_lists_all_if_its_file_is_missing(tmp_path: Path) -> None:
     first, second = (tmp_path / f"2020-01-0{day}T030000.000Z.backup" for day in (1, 2))
     first.touch()
     with pytest.raises(Failure, match=f"one of these: {first.name}"):
-        choose_backup(data, second)
-    assert choose_backup(data, tmp_path) == first
-    assert is_restored(data, tmp_path, is_running=False)
-    second.touch()
-    assert is_restored(data, tmp_path, is_running=True)
-    assert not is_restored(data, tmp_path, is_running=False)
-    assert not is_restored(data, second, is_running=True)
-    forget_backup(data)
-    assert not is_restored(data, first, is_running=False)
-    assert is_restored(data, tmp_path, is_running=True), "a rollback brings the request back"
+        choose_backup(tmp_path / "data", second, "")
+    assert choose_backup(tmp_path / "data", tmp_path, "") == first
 
 
 def test_an_interrupted_restore_leaves_no_member(tmp_path: Path) -> None:

@@ -31,13 +31,14 @@ database:
   secretName: ""
   # The key of the URL in that secret. Default: url.
   key: ""
-  # Each cluster needs its own, and it cannot change. Default: quorate.
+  # Each cluster needs its own, and it cannot change. Default: quorate, unless another cluster is there.
   schema: ""
   # "lossless" declares that the database's replication is synchronous. Default: checked.
   failover: ""
   # A standby takes over when the active pod was silent for this time. Default: 2s, at least 1s.
   takeover: ""
-  # The CA of the database's certificate, which the pods then verify: {secretName: db-ca, key: ca.crt}.
+  # The CA of the database's certificate, which the pods then verify: {secretName: db-ca, key: ca.crt}. Without it,
+  # the URL must name an sslmode.
   ca: {}
 
 storage:
@@ -45,10 +46,6 @@ storage:
   size: 10Gi
   # Default: the cluster's own.
   className: ""
-
-# Recommended. Protects the pods' claims from pruning, and checks for copied volumes; see "Protect the claims" in the
-# manual. The account that runs Helm then needs the permissions get and patch on claims.
-protectClaims: false
 
 resources:
   requests: {cpu: 500m, memory: 512Mi}
@@ -74,8 +71,9 @@ settings: {}
 # or 30 s if it hangs.
 stopSeconds: 3600
 
-# "preferred": pods share a host if no other has room. "required": a pod waits for a host of its own.
-separateHosts: preferred
+# "required": a pod waits for a host of its own. "preferred": pods share a host if no other has room, as in kind or
+# minikube. Default: required. `helm upgrade` keeps the mode of an existing release.
+separateHosts: ""
 # Default: over zones and hosts, where possible.
 topologySpreadConstraints: []
 
@@ -130,7 +128,8 @@ backup:
   # rendered job. Then remove this value once the claim is bound, or delete the job.
   bind: false
 
-# Begins with a backup from a claim, such as a previous release's. It needs replicas: 1.
+# Begins with a backup from a claim, such as a previous release's. It needs replicas: 1. The pod fails if its
+# volume already has data, so remove this value after the restore.
 # The new cluster has as many groups and copies of the data as the saved one, unless settings.groups or
 # settings.replicas is a number. With `groups: auto`, it adds groups by itself only if the saved one did. A restore
 # ignores settings.leaders.
@@ -138,9 +137,3 @@ restore:
   claimName: ""
   # The name of a backup in that claim. Default: the newest.
   file: ""
-  # The pod fails if its volume is left from an earlier release and has other data, and its log says why. Otherwise it
-  # continues with that data, restores nothing, and logs a warning. Setting file turns this on, too.
-  # The check misses two cases, in which the old data stays, so restore under a new name then. The claim is from a
-  # rehearsal with the same name and backup file, whose pod never ran without `restore`. Or the running cluster was
-  # itself restored, and you set `restore` through `helm template`.
-  strict: false

@@ -99,7 +99,7 @@ spec:
                 database:
                   description: Keeps the data in PostgreSQL. The pods then claim no volumes.
                   type: object
-                  required: [secretName]
+                  required: [secretName, schema]
                   properties:
                     secretName:
                       description: A secret with the database's URL. Only the pods read it.
@@ -112,7 +112,6 @@ spec:
                     schema:
                       description: The cluster's schema in the database. Each cluster needs its own.
                       type: string
-                      default: quorate
                       maxLength: 63
                       pattern: '^[a-z0-9_][a-z0-9_-]*$'
                       x-kubernetes-validations:
@@ -133,7 +132,9 @@ spec:
                       type: string
                       pattern: '^([1-9][0-9]*(\.[0-9]+)?[sm]|[1-9][0-9]{3,}ms)$'
                     ca:
-                      description: The CA of the database's certificate. The pods then verify that certificate.
+                      description: >-
+                        The CA of the database's certificate. The pods then verify that certificate. Without it, the
+                        URL must name an sslmode.
                       type: object
                       required: [secretName]
                       properties:
@@ -201,7 +202,9 @@ spec:
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                 separateHosts:
-                  description: With "required", a pod waits for a host of its own. By default "preferred".
+                  description: >-
+                    With "required", a pod waits for a host of its own. With "preferred", pods share a host if no other
+                    has room. By default "required", but a running cluster keeps its mode.
                   type: string
                   enum: [preferred, required]
                 affinity:

@@ -1,11 +1,14 @@
 {{- /* Any value may be missing: `helm upgrade --reuse-values` takes the defaults of the previous chart. */}}
 {{- $name := include "quorate-controller.fullname" . }}
+{{- if gt (len $name) 63 }}
+{{- fail (printf "the name %s has %d characters, and a label has room for 63: choose a shorter release name or fullnameOverride" $name (len $name)) }}
+{{- end }}
 {{- $labels := include "quorate-controller.selector" . | fromYaml }}
 {{- $image := printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: {{ $name }}
+  name: {{ quote $name }}
   namespace: {{ quote .Release.Namespace }}
   {{- include "quorate-controller.metadata" . | nindent 2 }}
 automountServiceAccountToken: false
@@ -13,7 +16,7 @@ automountServiceAccountToken: false
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: {{ $name }}
+  name: {{ quote $name }}
   namespace: {{ quote .Release.Namespace }}
   {{- include "quorate-controller.metadata" . | nindent 2 }}
 rules:
@@ -25,23 +28,23 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: {{ $name }}
+  name: {{ quote $name }}
   namespace: {{ quote .Release.Namespace }}
   {{- include "quorate-controller.metadata" . | nindent 2 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
-  name: {{ $name }}
+  name: {{ quote $name }}
 subjects:
   - kind: ServiceAccount
-    name: {{ $name }}
-    namespace: {{ .Release.Namespace }}
+    name: {{ quote $name }}
+    namespace: {{ quote .Release.Namespace }}
 ---
 {{- if .Values.allNamespaces }}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
-  name: {{ .Release.Namespace }}-{{ $name }}
+  name: {{ printf "%s-%s" .Release.Namespace $name | quote }}
   {{- include "quorate-controller.metadata" . | nindent 2 }}
 rules:
   {{- .Files.Get "rules.yaml" | nindent 2 }}
@@ -49,22 +52,22 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
-  name: {{ .Release.Namespace }}-{{ $name }}
+  name: {{ printf "%s-%s" .Release.Namespace $name | quote }}
   {{- include "quorate-controller.metadata" . | nindent 2 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
-  name: {{ .Release.Namespace }}-{{ $name }}
+  name: {{ printf "%s-%s" .Release.Namespace $name | quote }}
 subjects:
   - kind: ServiceAccount
-    name: {{ $name }}
-    namespace: {{ .Release.Namespace }}
+    name: {{ quote $name }}
+    namespace: {{ quote .Release.Namespace }}
 ---
 {{- end }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: {{ $name }}
+  name: {{ quote $name }}
   namespace: {{ quote .Release.Namespace }}
   {{- include "quorate-controller.metadata" . | nindent 2 }}
 spec:
@@ -79,7 +82,7 @@ spec:
       annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
-      serviceAccountName: {{ $name }}
+      serviceAccountName: {{ quote $name }}
       automountServiceAccountToken: true
       securityContext:
         {{- with .Values.podSecurityContext }}
@@ -142,7 +145,7 @@ spec:
       volumes:
         {{- with .Values.tls.secretName }}
         - name: tls
-          secret: {secretName: {{ . }}, defaultMode: 0440}
+          secret: {secretName: {{ quote . }}, defaultMode: 0440}
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}

@@ -37,7 +37,15 @@
 {{- with include "quorate.schema" . }}quorate.internal/database-schema: {{ quote . }}{{ end }}
 {{- end }}
 
-{{- /* Refuses values that would leave the cluster's data behind. `helm template` cannot look that up. */ -}}
+{{- /* Not empty if the values or the running pods name the schema. Otherwise the pods take the default schema only if
+no other cluster is there. */ -}}
+{{- define "quorate.namesSchema" -}}
+{{- $pod := (((lookup "apps/v1" "StatefulSet" .Release.Namespace (include "quorate.fullname" .)).spec).template).spec }}
+{{- if or .Values.database.schema (and $pod (has "--database-schema=quorate" (first $pod.containers).args)) }}true{{ end }}
+{{- end }}
+
+{{- /* Refuses values that would leave the cluster's data behind. The new pods would refuse too, but only after an old
+one has stopped. */ -}}
 {{- define "quorate.checkPlace" -}}
 {{- $name := include "quorate.fullname" . }}
 {{- $wanted := include "quorate.schema" . }}

@@ -7,8 +7,7 @@
 {{- end }}
 
 {{- define "quorate.selector" -}}
-app.kubernetes.io/name: quorate
-app.kubernetes.io/instance: {{ include "quorate.fullname" . }}
+{{ dict "app.kubernetes.io/name" "quorate" "app.kubernetes.io/instance" (include "quorate.fullname" .) | toYaml }}
 {{- end }}
 
 {{- define "quorate.labels" -}}
@@ -83,6 +82,15 @@ annotations: {{- toYaml . | nindent 2 }}
 {{- $name := include "quorate.fullname" . }}
 {{- if gt (len $name) 45 }}
 {{- fail (printf "the name %s has %d characters, and names of pods leave room for 45: choose a shorter release name or fullnameOverride" $name (len $name)) }}
+{{- end }}
+{{- if contains "." $name }}
+{{- fail (printf "the name %s has a dot, which Kubernetes forbids in the name of a Service: choose another release name, or set fullnameOverride=%s" $name (replace "." "-" $name)) }}
+{{- end }}
+{{- if and (regexMatch "^[0-9]" $name) (semverCompare "<1.36.0-0" .Capabilities.KubeVersion.Version) }}
+{{- fail (printf "the name %s begins with a digit, which Kubernetes before 1.36 forbids in the name of a Service: choose another release name, or set fullnameOverride" $name) }}
+{{- end }}
+{{- if and (eq $name "kubernetes") (not (include "quorate.schema" .)) }}
+{{- fail "a Service named kubernetes would hide the API server from the pods: choose another release name, or set fullnameOverride" }}
 {{- end }}
 {{- if and .Values.tls.secretName .Values.tls.issuer }}
 {{- fail "tls.secretName and tls.issuer exclude each other: the issuer creates a secret of its own" }}

@@ -41,6 +41,19 @@ readOnlyRootFilesystem: true
 {{- end }}
 {{- end }}
 
+{{- /* An existing release keeps its mode, since its pods may share a host, and their volumes may be local. The mode is
+recorded in the ConfigMap that outlives the StatefulSet. Release 1.3 recorded none, and its default was "preferred". */ -}}
+{{- define "quorate.separateHosts" -}}
+{{- $name := include "quorate.fullname" . }}
+{{- if .Values.separateHosts }}{{ .Values.separateHosts }}
+{{- else }}
+{{- with lookup "v1" "ConfigMap" .Release.Namespace (print $name "-founding") | default (lookup "v1" "ConfigMap" .Release.Namespace $name) }}
+{{- dig "annotations" "quorate.internal/separate-hosts" "preferred" .metadata }}
+{{- else }}required
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{- /* The given affinity, plus the rule that keeps nodes on different hosts. Spread constraints are not enough: the
 scheduler skips them all for a host without a zone label. */ -}}
 {{- define "quorate.affinity" -}}
@@ -48,7 +61,7 @@ scheduler skips them all for a host without a zone label. */ -}}
 {{- $rules := $affinity.podAntiAffinity | default dict }}
 {{- $nodes := dict "matchLabels" (include "quorate.selector" . | fromYaml) }}
 {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $nodes }}
-{{- $mode := .Values.separateHosts | default "preferred" }}
+{{- $mode := include "quorate.separateHosts" . }}
 {{- $rule := eq $mode "required" | ternary $term (dict "weight" 100 "podAffinityTerm" $term) }}
 {{- $field := print $mode "DuringSchedulingIgnoredDuringExecution" }}
 {{- $_ := set $rules $field (append (get $rules $field | default list) $rule) }}

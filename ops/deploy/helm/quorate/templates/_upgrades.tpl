@@ -1,10 +1,16 @@
-{{- /* The ConfigMap that records an overridden name. The path tells several clusters of one release apart. */ -}}
+{{- /* The ConfigMap that records the cluster's name. The path tells several clusters of one release apart. */ -}}
 {{- define "quorate.nameRecord" -}}
 {{ .Release.Name }}-name-{{ sha256sum .Template.BasePath | trunc 8 }}
 {{- end }}
 
-{{- /* Refuses to rename a cluster, since its claims have its name. `helm template` cannot look that up. The former
-name comes from a record, because Helm's account may lack the right to list StatefulSets. */ -}}
+{{- /* Not empty if the cluster has run, perhaps in an earlier release. `helm template` cannot look that up. */ -}}
+{{- define "quorate.isFounded" -}}
+{{ dig "data" "founded" "" (lookup "v1" "ConfigMap" .Release.Namespace (print (include "quorate.fullname" .) "-founding")) }}
+{{- end }}
+
+{{- /* Refuses to rename a cluster, since its claims have its name. The new pods would refuse too, but only after Helm
+has deleted the old ones. The previous name comes from a record, because Helm's account may lack the right to list
+StatefulSets. */ -}}
 {{- define "quorate.checkName" -}}
 {{- $name := include "quorate.fullname" . }}
 {{- $exists := or (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) (lookup "v1" "ConfigMap" .Release.Namespace (print $name "-founding")) }}
@@ -43,19 +49,18 @@ name comes from a record, because Helm's account may lack the right to list Stat
 {{- end }}
 {{- end }}
 
-{{- /* Uninstalling deletes the record that a cluster exists. If none of the pods that bootstrap has its volume, they
-would start an empty cluster beside the data of the other pods. */ -}}
+{{- /* Refuses to give a new pod another application's claim. The pod would refuse it too, but only after Kubernetes has
+mounted the volume, which can change the group of its files. */ -}}
 {{- define "quorate.checkClaims" -}}
-{{- $founders := int (include "quorate.founders" .) }}
-{{- $replicas := int (include "quorate.replicas" .) }}
-{{- if and .Values.protectClaims .Release.IsInstall (gt $replicas $founders) (not (include "quorate.schema" .)) }}
-{{- $prefix := printf "data-%s-" (include "quorate.fullname" .) }}
-{{- $kept := list }}
-{{- range until $replicas }}
-{{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (print $prefix .) }}{{ $kept = append $kept . }}{{ end }}
+{{- if not (include "quorate.schema" .) }}
+{{- $name := include "quorate.fullname" . }}
+{{- $running := dig "spec" "replicas" 0 (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) }}
+{{- range untilStep (int $running) (int (include "quorate.replicas" .)) 1 }}
+{{- with (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $name .)).metadata }}
+{{- if not (or (eq (dig "labels" "app.kubernetes.io/name" "" .) "quorate") (dig "annotations" "quorate.internal/served" "" .)) }}
+{{- fail (printf "the claim %s may belong to another application: give the cluster another name, or label the claim app.kubernetes.io/name=quorate to use it" .name) }}
 {{- end }}
-{{- if ge (first $kept | default 0) $founders }}
-{{- fail (printf "the claim %s%d is left from a cluster whose first claims are gone, so a second, empty cluster would start: see docs/run/recover.md#when-a-quorum-is-lost, or delete all claims %sN" $prefix (first $kept) $prefix) }}
+{{- end }}
 {{- end }}
 {{- end }}
 {{- end }}
@@ -66,11 +71,11 @@ would start an empty cluster beside the data of the other pods. */ -}}
 {{- $restore := .Values.restore | default dict }}
 {{- if $restore.claimName }}
 {{- $pod := (((lookup "apps/v1" "StatefulSet" .Release.Namespace $name).spec).template).spec }}
-{{- if and $pod ((lookup "v1" "ConfigMap" .Release.Namespace (print $name "-founding")).data).founded }}
+{{- if include "quorate.isFounded" . }}
 {{- $volume := dict "name" "restore" "persistentVolumeClaim" (dict "claimName" $restore.claimName) }}
 {{- $flag := print "--restore=/restore/" ($restore.file | default "") | trimSuffix "/" }}
-{{- if not (and (has $volume $pod.volumes) (has $flag (first $pod.containers).args)) }}
-{{- fail (printf "restore.claimName=%s: the cluster %s already has data: restore under another name, or remove restore from the values" $restore.claimName $name) }}
+{{- if not (and $pod (has $volume $pod.volumes) (has $flag (first $pod.containers).args)) }}
+{{- fail (printf "restore.claimName=%s: the cluster %s already has data: restore under another name, or remove restore from the values; to delete that data, see docs/run/kubernetes.md#uninstall" $restore.claimName $name) }}
 {{- end }}
 {{- end }}
 {{- else if $restore.file }}

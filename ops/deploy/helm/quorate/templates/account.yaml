@@ -2,27 +2,30 @@
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: {{ $name }}
+  name: {{ quote $name }}
   {{- include "quorate.metadata" (dict "root" .) | nindent 2 }}
 automountServiceAccountToken: false
-{{- if not (include "quorate.schema" .) }}
 ---
 # A node asks whether its pod comes back, and whether its cluster exists.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: {{ $name }}
+  name: {{ quote $name }}
   {{- include "quorate.metadata" (dict "root" .) | nindent 2 }}
 rules:
   - apiGroups: [apps]
     resources: [statefulsets]
-    resourceNames: [{{ $name }}]
+    resourceNames: [{{ quote $name }}]
     verbs: [get]
   - apiGroups: [""]
     resources: [configmaps]
-    resourceNames: [{{ $name }}-founding]
+    resourceNames: [{{ print $name "-founding" | quote }}]
     verbs: [get, patch]
-  {{- if .Values.protectClaims }}
+  {{- if not (include "quorate.schema" .) }}
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [{{ include "quorate.nameRecord" . | quote }}]
+    verbs: [get, patch]
   # A node protects its claim from pruning, since a StatefulSet's claim template cannot change. The further names are
   # for `kubectl scale`.
   - apiGroups: [""]
@@ -37,14 +40,13 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: {{ $name }}
+  name: {{ quote $name }}
   {{- include "quorate.metadata" (dict "root" .) | nindent 2 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
-  name: {{ $name }}
+  name: {{ quote $name }}
 subjects:
   - kind: ServiceAccount
-    name: {{ $name }}
-    namespace: {{ .Release.Namespace }}
-{{- end }}
+    name: {{ quote $name }}
+    namespace: {{ quote .Release.Namespace }}

@@ -12,7 +12,7 @@ metadata:
 spec:
   accessModes: [ReadWriteOnce]
   {{- with .Values.backup.className }}
-  storageClassName: {{ . }}
+  storageClassName: {{ quote . }}
   {{- end }}
   resources:
     requests: {storage: {{ .Values.backup.size }}}
@@ -91,7 +91,7 @@ spec:
       persistentVolumeClaim: {claimName: {{ include "quorate.fullname" . }}-backup}
     {{- with include "quorate.secret" . }}
     - name: tls
-      secret: {secretName: {{ . }}, defaultMode: 0440}
+      secret: {secretName: {{ quote . }}, defaultMode: 0440}
     {{- end }}
     {{- with .Values.extraVolumes }}
     {{- toYaml . | nindent 4 }}

@@ -3,15 +3,15 @@
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
-  name: {{ $name }}
+  name: {{ quote $name }}
   {{- include "quorate.metadata" (dict "root" .) | nindent 2 }}
 spec:
-  secretName: {{ include "quorate.secret" . }}
+  secretName: {{ include "quorate.secret" . | quote }}
   issuerRef: {{- toYaml .Values.tls.issuer | nindent 4 }}
-  commonName: {{ $name }}
+  commonName: {{ quote $name }}
   dnsNames:
     - localhost
-    - {{ $name }}
+    - {{ quote $name }}
     - {{ $name }}.{{ .Release.Namespace }}.svc
     - "*.{{ $name }}-nodes.{{ .Release.Namespace }}.svc"
   usages: [digital signature, server auth, client auth]

@@ -3,30 +3,34 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ $name }}
+  name: {{ quote $name }}
   {{- include "quorate.metadata" (dict "root" . "annotations" (include "quorate.place" . | fromYaml)) | nindent 2 }}
 data:
   quorate.toml: |
     {{- include "quorate.settings" . | trim | nindent 4 }}
-{{- if not (include "quorate.schema" .) }}
 ---
-# The nodes record here that the cluster exists.
+# The nodes record here that the cluster exists. The record outlives the release, as the data does.
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ $name }}-founding
-  {{- include "quorate.metadata" (dict "root" .) | nindent 2 }}
-{{- if ne $name .Release.Name }}
+  {{- $annotations := dict "helm.sh/resource-policy" "keep" "argocd.argoproj.io/sync-options" "Prune=false,Delete=false,Replace=false" }}
+  {{- $_ := set $annotations "argocd.argoproj.io/compare-options" "IgnoreExtraneous" }}
+  {{- $_ := set $annotations "quorate.internal/separate-hosts" (include "quorate.separateHosts" .) }}
+  {{- if not (include "quorate.schema" .) }}
+  {{- $_ := set $annotations "quorate.internal/name-record" (include "quorate.nameRecord" .) }}
+  {{- end }}
+  {{- include "quorate.metadata" (dict "root" . "annotations" $annotations) | nindent 2 }}
+{{- if not (include "quorate.schema" .) }}
 ---
-# A later upgrade reads this name, and refuses to change it.
+# A later upgrade reads this name, and refuses to change it. The nodes add the name under which they have served.
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ include "quorate.nameRecord" . }}
-  {{- include "quorate.metadata" (dict "root" .) | nindent 2 }}
+  name: {{ include "quorate.nameRecord" . | quote }}
+  {{- include "quorate.metadata" (dict "root" . "annotations" (dict "argocd.argoproj.io/sync-options" "Replace=false")) | nindent 2 }}
 data:
   name: {{ $name | quote }}
-{{- end }}
 {{- end }}
 
 {{- define "quorate.settings" -}}

@@ -2,7 +2,7 @@
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ $name }}
+  name: {{ quote $name }}
   {{- include "quorate.metadata" (dict "root" .) | nindent 2 }}
 spec:
   maxUnavailable: 1

@@ -8,7 +8,7 @@
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: {{ $name }}
+  name: {{ quote $name }}
   {{- include "quorate.metadata" (dict "root" .) | nindent 2 }}
 spec:
   podSelector:
@@ -20,8 +20,13 @@ spec:
             matchLabels: {{- include "quorate.selector" . | nindent 14 }}
       ports:
         - {{ $client }}
-        {{- if not (include "quorate.schema" .) }}
+        {{- if $onVolumes }}
         - {port: 7500, endPort: 7531}
+        {{- else }}
+        {{- /* A standby relays each connection to the same port of the active pod. */}}
+        {{- range $port := include "quorate.apis" . | fromYaml }}
+        - {port: {{ $port }}}
+        {{- end }}
         {{- end }}
     # Backups and the controller.
     - from:

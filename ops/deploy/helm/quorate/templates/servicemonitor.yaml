@@ -3,7 +3,7 @@
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
-  name: {{ $name }}
+  name: {{ quote $name }}
   {{- include "quorate.metadata" (dict "root" . "labels" .Values.serviceMonitor.labels) | nindent 2 }}
 spec:
   # The alerts expect the job "quorate".
@@ -28,9 +28,9 @@ spec:
       scheme: https
       tlsConfig:
         serverName: {{ $name }}.{{ $.Release.Namespace }}.svc
-        ca: {secret: {name: {{ . }}, key: ca.crt}}
-        cert: {secret: {name: {{ . }}, key: tls.crt}}
-        keySecret: {name: {{ . }}, key: tls.key}
+        ca: {secret: {name: {{ quote . }}, key: ca.crt}}
+        cert: {secret: {name: {{ quote . }}, key: tls.crt}}
+        keySecret: {name: {{ quote . }}, key: tls.key}
       {{- end }}
     {{- end }}
 {{- end }}

@@ -3,7 +3,7 @@
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ $name }}
+  name: {{ quote $name }}
   {{- include "quorate.metadata" (dict "root" . "annotations" (include "quorate.place" . | fromYaml)) | nindent 2 }}
 spec:
   replicas: {{ include "quorate.replicas" . }}
@@ -16,16 +16,15 @@ spec:
   template:
     metadata:
       {{- $labels := include "quorate.selector" . | fromYaml }}
-      {{- /* A new hash restarts the pods. A node reads its settings and protects its claim only when it starts. */}}
-      {{- $settings := print (include "quorate.settings" .) (empty .Values.protectClaims | ternary "" "protectClaims") }}
-      {{- $annotations := dict "quorate.internal/settings" (sha256sum $settings) }}
+      {{- /* A new hash restarts the pods. A node reads its settings only when it starts. */}}
+      {{- $annotations := dict "quorate.internal/settings" (include "quorate.settings" . | sha256sum) }}
       {{- /* Argo CD would prune pods that have no owner, as while the volumes are enlarged. */}}
       {{- $_ := set $annotations "argocd.argoproj.io/sync-options" "Prune=false,Delete=false" }}
       {{- $_ := set $annotations "argocd.argoproj.io/compare-options" "IgnoreExtraneous" }}
       {{- include "quorate.podMetadata" (dict "root" . "labels" $labels "annotations" $annotations) | nindent 6 }}
     spec:
-      serviceAccountName: {{ $name }}
-      automountServiceAccountToken: {{ empty $schema }}
+      serviceAccountName: {{ quote $name }}
+      automountServiceAccountToken: true
       terminationGracePeriodSeconds: {{ if $schema }}30{{ else }}{{ int .Values.stopSeconds }}{{ end }}
       {{- include "quorate.podSpec" . | nindent 6 }}
       {{- with .Values.nodeSelector }}
@@ -50,13 +49,14 @@ spec:
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           {{- if $schema }}
           args:
+            - kubernetes
             - serve
+            - --hosts={{ include "quorate.hosts" . }}
             - --config=/etc/quorate/quorate.toml
             - --data=/var/lib/quorate/cache
-            - --name=$(POD)
-            - --advertise={{ include "quorate.hosts" . | replace "{pod}" "$(POD)" }}:7400
-            # Also the default: with an empty URL, `serve` would otherwise keep its data in the pod.
+            {{- if include "quorate.namesSchema" . }}
             - --database-schema={{ $schema }}
+            {{- end }}
             {{- with .Values.database.failover }}
             - --database-failover={{ . }}
             {{- end }}
@@ -71,7 +71,7 @@ spec:
             - --founders={{ include "quorate.founders" . }}
             - --zone=$(ZONE)
             {{- if (.Values.restore).claimName }}
-            - --restore=/restore{{ with .Values.restore.file }}/{{ . }}{{ end }}
+            - {{ print "--restore=/restore/" (.Values.restore.file | default "") | trimSuffix "/" | quote }}
             {{- end }}
           {{- end }}
           env: {{- include "quorate.env" (dict "root" . "own" "quorate.nodeEnvironment") | nindent 12 }}
@@ -129,14 +129,14 @@ spec:
             {{- end }}
       volumes:
         - name: settings
-          configMap: {name: {{ $name }}}
+          configMap: {name: {{ quote $name }}}
         {{- with include "quorate.secret" . }}
         - name: tls
-          secret: {secretName: {{ . }}, defaultMode: 0440}
+          secret: {secretName: {{ quote . }}, defaultMode: 0440}
         {{- end }}
         {{- with (.Values.restore).claimName }}
         - name: restore
-          persistentVolumeClaim: {claimName: {{ . }}}
+          persistentVolumeClaim: {claimName: {{ quote . }}}
         {{- end }}
         {{- if $schema }}
         - name: data
@@ -162,7 +162,7 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         {{- with .Values.storage.className }}
-        storageClassName: {{ . }}
+        storageClassName: {{ quote . }}
         {{- end }}
         resources:
           requests: {storage: {{ .Values.storage.size }}}
@@ -193,8 +193,5 @@ spec:
 - name: KUBERNETES_NODE_NAME
   valueFrom:
     fieldRef: {fieldPath: spec.nodeName}
-{{- if or (.Values.restore).strict (.Values.restore).file }}
-- {name: QUORATE_STRICT_RESTORE, value: "1"}
-{{- end }}
 {{- end }}
 {{- end }}
