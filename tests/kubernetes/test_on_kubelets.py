@@ -20,14 +20,16 @@ import socket
 import ssl
 import uuid
 from collections.abc import Iterator
+from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
 import yaml
 
 from quorate.bench.verify.postgres.server import OWNER, PASSWORD, Postgres, unprivileged_options
+from quorate.ops.kubernetes.claims import has_served
 from quorate.ops.kubernetes.objects import VERSION
-from quorate.ops.nodes.issuing import create_ca, create_node
+from quorate.ops.nodes.issuing import create_ca, create_client, create_node
 from quorate.primitives.levels import LEVEL
 from tests.compat.former import LEVELS, RELEASES, get_name
 from tests.helpers.databases import a_server, new_schema
@@ -302,31 +304,73 @@ def install_as_the_manual_says(namespace: Namespace) -> Shop:
     shop.values["image"] = {"repository": "quorate", "tag": shop.tag}
     shop.values["resources"] |= SMALL["resources"]
     (namespace.folder / "shop.yaml").write_text(yaml.safe_dump(shop.values))
-    for step in ("quorate cert ca", "-f shop.yaml --wait", "quorate access on"):
+    for step in ("quorate cert ca", "-f shop.yaml --wait"):
         namespace.follow(manual(step))
     return shop
+
+
+@contextlib.contextmanager
+def connected(namespace: Namespace, pod: Object, port: int, certificate: Path) -> Iterator[ssl.SSLSocket]:
+    """A TLS connection to a pod of ``shop``, with the certificate and key of this stem."""
+    tls = ssl.create_default_context(cafile=namespace.certificates / "ca.crt")
+    tls.load_cert_chain(certificate.with_suffix(".crt"), certificate.with_suffix(".key"))
+    with (
+        namespace.kubelets.network(),
+        socket.create_connection((pod["status"]["podIP"], port), GUARD_S) as plain,
+        tls.wrap_socket(plain, server_hostname=f"shop.{namespace.name}.svc") as connection,
+    ):
+        yield connection
+
+
+def test_a_new_release_with_tls_refuses_a_strangers_certificate_and_serves_backups_and_metrics(
+    namespace: Namespace,
+) -> None:
+    def scrape(pod: Object, certificate: Path) -> tuple[int, bytes]:
+        with (
+            connected(namespace, pod, 7600, certificate) as connection,
+            contextlib.closing(HTTPConnection(pod["status"]["podIP"], 7600)) as http,
+        ):
+            http.sock = connection
+            http.request("GET", "/metrics")
+            answer = http.getresponse()
+            return answer.status, answer.read()
+
+    allow(2)
+    shop, certificates = install_as_the_manual_says(namespace), namespace.certificates
+    assert shop.has_access_control()
+
+    # The program's certificate is from the cluster's CA, but it has no user yet.
+    namespace.follow(manual("quorate user set app").partition("kubectl -n prod exec")[0])
+    namespace.kubectl("apply", "-f-", given=namespace.own(manual("metadata: {name: client}")))
+    namespace.wait("pod/client", "--for=jsonpath={.status.phase}=Failed")
+    assert "there is no user app" in namespace.log("client")
+
+    other = namespace.folder / "other"
+    create_ca(other, 1)
+    create_client(other, "root", 1)
+    for pod in shop.pods().values():
+        status, page = scrape(pod, certificates / "shop")  # The ServiceMonitor's certificate.
+        assert (status, b"\nquorate_" in page) == (200, True), page
+        status, page = scrape(pod, certificates / "app")
+        assert status == 403, page
+        with pytest.raises((ssl.SSLError, ConnectionError)):
+            scrape(pod, other / "root")
+    shop.back_up()
 
 
 def test_the_manuals_production_cluster_serves_a_user_saves_a_backup_and_renews_its_certificates(
     namespace: Namespace,
 ) -> None:
     def serve_the_present_certificate() -> bool:
-        tls = ssl.create_default_context(cafile=certificates / "ca.crt")
-        tls.load_cert_chain(certificates / "app.crt", certificates / "app.key")
-        served, name = set(), f"shop.{namespace.name}.svc"
+        served = set()
         for pod in shop.pods().values():
-            with (
-                namespace.kubelets.network(),
-                socket.create_connection((pod["status"]["podIP"], 7400), GUARD_S) as plain,
-                tls.wrap_socket(plain, server_hostname=name) as connection,
-            ):
+            with connected(namespace, pod, 7400, certificates / "app") as connection:
                 served.add(connection.getpeercert(binary_form=True))
         return served == {ssl.PEM_cert_to_DER_cert((certificates / "shop.crt").read_text())}
 
     allow(2)
     shop, certificates = install_as_the_manual_says(namespace), namespace.certificates
     assert sorted(pod["spec"]["nodeName"] for pod in shop.pods().values()) == list(HOSTS)
-    assert json.loads(shop.quorate("access", "show", "-w", "json"))["on"]
 
     namespace.follow(manual("quorate user set app"))
     (namespace.folder / "client.yaml").write_text(namespace.own(manual("metadata: {name: client}")))
@@ -385,15 +429,35 @@ def test_the_manuals_sidecar_logs_in_with_a_certificate_that_its_program_lacks(n
 def test_locks_and_counts_survive_an_upgrade_from_the_last_release(
     namespace: Namespace, last_release: Path, kind: str
 ) -> None:
+    allow(2)
     shop = KINDS[kind](namespace)
+    upgrade_under_load(shop, last_release)
+    shop.heal()
+    for pod in shop.names():
+        until(lambda pod=pod: has_served(namespace.get("pvc", f"data-{pod}")), namespace.report)
+    namespace.follow(manual("quorate access on"))
+    assert shop.has_access_control()
+
+
+def upgrade_under_load(shop: Shop, last_release: Path) -> None:
+    """Installs the last release, and upgrades it with the same values. It must keep its defaults."""
+    namespace = shop.namespace
+    del shop.values["separateHosts"]
     shop.use(last_release, "last")
     with shop.in_use() as client:  # The client stays at the last release.
         shop.use(ROOT, "test")
-        shop.heal()
+        if "database" not in shop.values:
+            shop.heal()
         assert shop.level() == LEVELS[RELEASES[-1]]
         client.counts_on()
         namespace.follow(manual("quorate cluster upgrade"))
         assert shop.level() == LEVEL
+    assert not shop.has_access_control()
+    for pod in shop.pods().values():
+        assert [*pod["spec"]["affinity"]["podAntiAffinity"]] == [
+            "preferredDuringSchedulingIgnoredDuringExecution"
+        ]
+    until(lambda: "cluster" in namespace.get("configmap", "shop-founding").get("data", {}), namespace.report)
 
 
 # --- The controller -----------------------------------------------------------------------------------------
@@ -492,7 +556,10 @@ def test_locks_and_counts_on_a_database_survive_a_killed_pod_an_update_and_scali
     assert not namespace.get("pvc", "data-shop-0")
     with shop.in_use() as client:
         for process in shop.processes(active()):
-            os.kill(int(process.name), signal.SIGKILL)
+            with contextlib.suppress(
+                ProcessLookupError
+            ):  # The container's first process takes the other along.
+                os.kill(int(process.name), signal.SIGKILL)
         client.counts_on()
         until(lambda: any(shop.restarts()), namespace.report)
         shop.settle()
@@ -510,6 +577,16 @@ def test_locks_and_counts_on_a_database_survive_a_killed_pod_an_update_and_scali
     shop.back_up()
     written = namespace.kubectl("get", "all,configmaps", "-ojson") + namespace.log("shop-0")
     assert PASSWORD not in written
+
+
+@pytest.mark.usefixtures("database")
+def test_locks_and_counts_in_the_default_schema_survive_an_upgrade_from_the_last_release(
+    namespace: Namespace, last_release: Path
+) -> None:
+    allow(2)
+    shop = ChartShop(namespace)
+    shop.values |= {"replicas": 2, "database": on_database() | {"schema": ""}}
+    upgrade_under_load(shop, last_release)
 
 
 def test_the_status_follows_an_outage_of_the_database(namespace: Namespace, database: Postgres) -> None:
@@ -540,7 +617,7 @@ def test_the_status_follows_an_outage_of_the_database(namespace: Namespace, data
 @pytest.mark.usefixtures("database")
 @pytest.mark.parametrize(
     ("mistake", "message"),
-    [({"key": "empty"}, "needs --database"), ({"ca": "wrong"}, "certificate verify failed")],
+    [({"key": "empty"}, "QUORATE_DATABASE is empty"), ({"ca": "wrong"}, "certificate verify failed")],
     ids=["empty URL", "wrong CA"],
 )
 def test_a_pod_exits_rather_than_serve_without_its_database(
