@@ -4,7 +4,9 @@ The following modules run in a node's pod. Start with ``starting.py``, which boo
 node:
 
 - ``first_process.py``, ``leaving.py``: stop the node, and remove it from the cluster if its pod is unwanted
+- ``founding.py``: the records which show that the cluster exists
 - ``lineage.py``, ``own_volume.py``, ``restored.py``: check that the volume belongs to this cluster and pod
+- ``database_pod.py``: takes the place of ``starting.py`` if the data is in a database
 
 The following modules make up the controller. Start with ``controller.py``, which reconciles each resource in
 a task:

@@ -142,7 +142,7 @@ class ClusterReconciler:
             first_pods = 1 if cluster["spec"].get("restore") else replicas_of(cluster["spec"])
             replicas, waits_for = previous or first_pods, ""
             await check_claims(self._api, cluster, range(replicas))
-        await self._apply(cluster, replicas, is_founded=bool(previous))
+        await self._apply(cluster, replicas, stateful_set, is_founded=bool(previous))
         await protect_claims(self._api, cluster, replicas)
         outcome = self._build_outcome(
             cluster,
@@ -204,7 +204,7 @@ class ClusterReconciler:
         """Reconciles a cluster whose data is in a database. Its pods hold no data, so their number changes in
         one step. Returns the outcome, and whether the active process answers."""
         name, desired_replicas = cluster["metadata"]["name"], replicas_of(cluster["spec"])
-        await self._apply(cluster, desired_replicas)
+        await self._apply(cluster, desired_replicas, stateful_set)
         database, no_answer_reason = (
             (None, "no pod runs yet") if stateful_set is None else await self._fetch_database_status(cluster)
         )
@@ -221,7 +221,9 @@ class ClusterReconciler:
             [ready, scaling], fields, outcome.again_s if ready.holds else IN_PROGRESS_RESYNC_S
         ), not no_answer_reason
 
-    async def _apply(self, cluster: Object, replicas: int, *, is_founded: bool = False) -> None:
+    async def _apply(
+        self, cluster: Object, replicas: int, running: Object | None = None, *, is_founded: bool = False
+    ) -> None:
         """Applies all the cluster's Kubernetes objects. With ``is_founded``, also marks the cluster as
         already bootstrapped, before any pod starts. A pod with an empty volume then joins the cluster instead
         of bootstrapping a new one."""
@@ -229,7 +231,7 @@ class ClusterReconciler:
         # before the bootstrap would make pods wait for others that do not exist.
         cluster = _with_replicas(cluster, replicas)
         founding = "ConfigMap", f"{cluster['metadata']['name']}-founding"
-        for desired in self.objects(cluster).all(replicas):
+        for desired in self.objects(cluster).all(replicas, running):
             try:
                 applied = await apply_owned(self._api, cluster, desired)
             except ApiError as error:

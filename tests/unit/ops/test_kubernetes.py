@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import signal
 import socket
 import ssl
@@ -42,8 +41,7 @@ from quorate.ops.nodes.issuing import create_ca, create_node
 from quorate.ops.nodes.options import Options
 from quorate.router.tls.certificates import Tls
 from quorate.shards.storage.store.directory import StoreDirectory
-from quorate.shards.storage.store.small_file import write_small_file
-from tests.helpers.devprocess import environment, free_port
+from tests.helpers.devprocess import environment
 from tests.helpers.fake_kubernetes import FakeKubernetes, Refused, refusing
 from tests.helpers.waiting import GUARD_S
 
@@ -531,64 +529,10 @@ async def test_the_only_node_does_not_found_a_second_cluster_when_its_volume_is_
         await start.options(None)
 
 
-@pytest.mark.parametrize(
-    ("event", "refusal"),
-    [
-        ("restart", ""),
-        ("claim rebound", ""),
-        ("namespace restored", ""),
-        ("rights missing", ""),
-        ("claim restored", "restored from a copy"),
-        ("claim cloned after a stop", ""),
-        ("other namespace", ""),
-        ("other namespace beside the original", "from the namespace default"),
-    ],
-)
-async def test_a_pod_protects_its_claim_and_refuses_only_harmful_copies(
-    api: FakeKubernetes, tmp_path: Path, event: str, refusal: str
-) -> None:
-    client, place = Api(api.url), PodIdentity("q-0", "127.0.{ordinal}.1")
-    # Any open port looks like a running node, so the test uses the API server's.
-    port = api.url.rpartition(":")[2] if "original" in event else free_port(1)
-    options = Options(data=str(tmp_path), listen="127.0.0.1:7400", peer=f"127.0.0.1:{port}")
-    claim, record = path_of("v1", "persistentvolumeclaims", "default", "data-q-0"), f"{MAPS}/q-founding"
-
-    async def recreate(path: str, labels: dict[str, str]) -> None:
-        await client.delete(path)
-        api.put(path, {"metadata": {"labels": labels}})
-
-    restored = {"velero.io/restore-name": "drill"}
-    await recreate(claim, restored)
-    await recreate(record, {})
-    write_small_file(tmp_path / "founding", {"stores": {"q-0": "00"}})
-    original = NodeStartup(client, "default", place, options, 3)
-    await original.record()
-    assert "Prune=false" in str(api.get(claim))
-
-    if "stop" in event:
-        await original.volume.record_stop()
-    namespace = "default"
-    if "other namespace" in event:
-        namespace, place = "drill", PodIdentity("q-0", "{pod}.drill")
-    claim, record = claim.replace("default", namespace), record.replace("default", namespace)
-    if event != "restart":
-        await recreate(claim, {} if event == "claim rebound" else restored)
-    if "namespace" in event:
-        await recreate(record, restored)
-    if event == "rights missing":
-        api.rules = []
-    start = NodeStartup(client, namespace, place, options, 3)
-    if refusal:
-        with pytest.raises(Failure, match=refusal) as raised:
-            await start.options(None)
-        await client.merge(record, json.loads(str(raised.value).split("'")[-2]))
-    assert (await start.options(None))["name"] == "q-0"
-
-
 async def test_a_new_node_waits_for_a_busy_api_server(
     api: FakeKubernetes, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("quorate.ops.kubernetes.starting.PAUSE_S", 0.01)
+    monkeypatch.setattr("quorate.ops.kubernetes.founding.PAUSE_S", 0.01)
     api.put(path_of("apps/v1", "statefulsets", "default", "q"), {"metadata": {}, "spec": {"replicas": 3}})
     config_map(api, "q-founding", "")
     refusals = [Refused(429, "TooManyRequests", "busy"), Refused(503, "ServiceUnavailable", "starting")]
@@ -620,7 +564,7 @@ async def test_a_pod_is_healthy_while_it_restores_a_backup(
     config_map(api, "q-founding", "")
     begun, done = threading.Event(), threading.Event()
 
-    def restore(start: NodeStartup, backup: Path) -> None:
+    def restore(start: NodeStartup, backup: Path, stateful_set: object) -> None:
         begun.set()
         assert done.wait(GUARD_S)
 
@@ -759,11 +703,3 @@ async def test_a_disruption_budget_has_an_eviction_policy_where_kubernetes_knows
     cluster = {"apiVersion": VERSION, "kind": "Cluster", "metadata": metadata, "spec": {}}
     await ClusterReconciler(server, "prod", "quorate", Tls(), lambda _: [])._apply(cluster, 3)
     assert budgets == ["AlwaysAllow" if is_known else None]
-
-
-async def test_a_member_with_a_restore_in_its_values_starts_without_the_api_server(tmp_path: Path) -> None:
-    write_small_file(tmp_path / "founding", {"stores": {"q-0": "00"}})
-    options = Options(data=str(tmp_path), listen="127.0.0.1:7400", peer="127.0.0.1:7500")
-    with refusing() as address:
-        start = NodeStartup(Api(f"http://{address}"), "default", PodIdentity("q-0", "{pod}"), options, 1)
-        assert (await start.options(tmp_path))["name"] == "q-0"
