@@ -48,7 +48,8 @@ from quorate.shards.runtime.process.listeners import Listeners, reachable_addres
 from quorate.shards.storage.database.journal import Report
 from quorate.shards.storage.database.ports import Ports, etcd_service
 from quorate.shards.storage.database.reports import active_report
-from quorate.shards.storage.database.roles import ACTIVE, REPORT_INTERVAL_MS, STANDBY, Roles
+from quorate.shards.storage.database.journal import ACTIVE, STANDBY
+from quorate.shards.storage.database.roles import REPORT_INTERVAL_MS, Roles
 
 POLL_S: Final = 0.05
 """How often a standby checks which process is active, and tries again to reach it."""

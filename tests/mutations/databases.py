@@ -19,6 +19,7 @@ from quorate.shards.storage.database.follower import Follower
 from quorate.shards.storage.database.kept import KeptRecords
 from quorate.shards.storage.database.roles import Roles, adapt_engine_settings
 from quorate.shards.storage.database.shipping import ShippingStore
+from quorate.shards.storage.database.witnesses import Witnesses
 from quorate.shards.storage.database.writer import Writer
 from quorate.shards.storage.store import store_writer
 from tests.mutations.registry import Patch, mutation, swap
@@ -179,6 +180,16 @@ def _takeover_after_any_failover(patch: Patch) -> None:
 )
 def _witnesses_are_ignored(patch: Patch) -> None:
     swap(patch, journal, "describe_lost_records", lambda state: "")
+
+
+@mutation(
+    "writer-waits-for-no-witness",
+    "The writer accepts a new timeline although a process that may have taken over has not reported there.",
+    rule="rule 5 of the journal",
+    suites=("database-splits", *_SCENES),
+)
+def _writer_waits_for_no_witness(patch: Patch) -> None:
+    patch.setattr(Witnesses, "find_missing", lambda self, acknowledged_seq: {})
 
 
 @mutation(

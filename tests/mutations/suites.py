@@ -319,6 +319,7 @@ SUITES: Final[dict[str, Files | Seeds]] = {
     "database-outages": _on_database("outage"),
     "database-losses": _on_database("async_failover"),
     "database-failovers": _on_database("async_failover", "crash_all"),
+    "database-splits": _on_database("split_failover", fault_ms=12_000),
     "database-scenes": Files(("tests/simulation/test_database_scenes.py",)),
 }
 """By name."""

@@ -9,6 +9,7 @@ from contextlib import ExitStack, closing, contextmanager
 import pytest
 
 import quorate.blocking
+from quorate.bench.verify.postgres.processes import LINGERS
 from quorate.bench.verify.postgres.relay import Relay
 from quorate.bench.verify.postgres.server import url_of
 from quorate.bench.verify.postgres.site import start_replica
@@ -153,6 +154,53 @@ def test_a_failover_that_the_active_process_cannot_repair_blocks_until_recover(t
         with quorate.blocking.connect(cluster.url) as client:
             assert dict(client.map("entries").items()) == {"early": 1}
             assert next_token(client) > token
+
+
+def wait_until_listed(cluster, count):
+    with connect(cluster) as client:
+        wait_until(lambda: len(client.status()["database"]["processes"]) == count)
+        client.counter("visits").add(1)
+
+
+@pytest.mark.long("faults")
+def test_the_active_process_waits_for_a_standby_that_has_died_in_a_failover_until_recover(tmp_path):
+    with a_lagging_replica(tmp_path) as (cluster, lag, fail_over):
+        active = cluster.start(0).process
+        cluster.start(1, "--takeover", "1h")
+        wait_until_listed(cluster, 2)
+        lag()
+        active.send_signal(signal.SIGSTOP)  # It must not notice the death before the outage.
+        cluster.end(1, signal.SIGKILL)
+        fail_over()
+        active.send_signal(signal.SIGCONT)
+        cluster.wait_for_log(0, "the node stops serving")
+        cluster.wait_for_log(0, "this process waits for p1")
+        assert RECOVER in cluster.running[0].said()
+        recovered = command("recover", *cluster.place, "--lock-wait=0", "--yes")
+        assert recovered.returncode == 0, recovered.stderr
+        with connect(cluster) as client:
+            assert client.counter("visits").add(1, timeout=GUARD_S) == 2
+
+
+@pytest.mark.long("faults")
+@pytest.mark.parametrize("drained", [0, 1], ids=["active", "standby"])
+def test_a_process_that_stops_during_a_switchover_lets_the_other_one_continue(tmp_path, drained):
+    with (
+        a_server() as primary,
+        a_server(primary) as replica,
+        a_cluster(url_of(primary.port, replica.port), tmp_path) as cluster,
+    ):
+        cluster.start(0)
+        cluster.start(1, "--takeover", f"{GUARD_S:.0f}s")
+        wait_until_listed(cluster, 2)
+        wait_until(lambda: primary.sql("SELECT 1 FROM pg_stat_replication WHERE state = 'streaming'"))
+        primary.stop(signal.SIGINT)
+        cluster.running[drained].process.terminate()
+        cluster.wait_for_log(drained, LINGERS)
+        replica.promote()
+        assert cluster.end(drained) == 0
+        with connect(cluster) as client:
+            assert client.counter("visits").add(1, timeout=GUARD_S) == 2
 
 
 @pytest.mark.long("faults")

@@ -12,10 +12,10 @@ from quorate.bench.verify.world.clock import Heap, Seed, Trace
 from quorate.bench.verify.world.database.cluster import DatabaseCluster
 from quorate.bench.verify.world.database.connection import Quality
 from quorate.bench.verify.world.tasks import Task
-from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.handles.handle import LeaseState
 from quorate.shards.storage.database.journal import JournalError
-from quorate.shards.storage.database.roles import ACTIVE, POLL_MS, STANDBY, RoleSettings
+from quorate.shards.storage.database.journal import ACTIVE, STANDBY
+from quorate.shards.storage.database.roles import GONE_MIN_MS, POLL_MS, REPORT_INTERVAL_MS, STOP_MS, RoleSettings
 
 PATIENCE_MS = 20_000
 TAKEOVER_MS = 2000
@@ -310,6 +310,7 @@ def test_the_writer_sends_again_what_was_written_before_its_takeover(
         getattr(stage.cluster, fault)(active)
         stage.until(lambda old=active, new=standby: stage.serves(new) and old not in stage.cluster.processes)
         stage.cluster.restart(active)
+        stage.run(2 * REPORT_INTERVAL_MS)  # The new process replaces the old one as a witness.
         active, standby = standby, active
     assert stage.call(stage.client(active).counter("count").add(1)) == 2 + takeovers
     stage.server.fail_over(replicated)
@@ -326,7 +327,8 @@ def test_of_two_servers_on_one_timeline_the_writer_lets_standbys_take_over_only_
 ):
     stage = new_stage()
     server, append = stage.server, stage.server.append
-    stage.cluster.crash(stage.second)
+    stage.cluster.terminate(stage.second)
+    stage.until(lambda: stage.second not in stage.cluster.processes)
     server.fail_over(server.head.seq)
     other = list(server.rows)
 
@@ -418,12 +420,70 @@ def test_a_witness_of_a_lost_takeover_keeps_the_former_writer_from_serving(new_s
     assert stage.said("no longer active: the database has lost records that n2 has seen")
 
 
-@pytest.mark.long("seeds")
-def test_without_a_witness_a_lost_takeover_is_unsafe_as_the_manual_says(new_stage):
-    stage = new_stage()
+@pytest.mark.parametrize("longer", ["lost history", "previous writer's history"])
+def test_the_previous_writer_never_serves_after_a_lost_takeover(new_stage, longer):
+    stage = new_stage(body_bytes=200)
+    stage.run(2 * REPORT_INTERVAL_MS)
+    if longer == "previous writer's history":
+        a_long_write(stage)
     stage.lose_a_takeover()
-    with pytest.raises(InvariantViolation, match=r"n1 serves from .* lacks the acknowledged record"):
-        stage.run(5 * TAKEOVER_MS)
+    stage.until(lambda: "this process waits for n2" in stage.roles(stage.first).problem)
+    stage.run(2 * GONE_MIN_MS)
+    assert not stage.serves(stage.first)
+    assert "quorate recover --database" in stage.roles(stage.first).problem
+    stage.cuts[stage.second] -= 1
+    stage.until(lambda: stage.said("no longer active: the database has lost records that n2 has seen"))
+    assert stage.server.head.timeline == 1
+
+
+def test_the_writer_continues_when_its_last_witness_reaches_the_new_primary(new_stage):
+    stage = new_stage()
+    stage.run(2 * REPORT_INTERVAL_MS)
+    stage.cuts[stage.second] += 1
+    stage.server.fail_over(stage.server.head.seq)
+    stage.run(3 * GONE_MIN_MS)
+    assert stage.server.head.timeline == 1
+    stage.cuts[stage.second] -= 1
+    assert stage.call(stage.client(stage.first).counter("count").add(1)) == 2
+
+
+@pytest.mark.long("seeds")
+@pytest.mark.parametrize("fault", ["crash", "terminate"])
+def test_a_process_that_ended_well_before_a_failover_is_no_witness(new_stage, fault):
+    stage = new_stage()
+    stage.run(2 * REPORT_INTERVAL_MS)
+    getattr(stage.cluster, fault)(stage.second)
+    stage.run(GONE_MIN_MS + 2 * REPORT_INTERVAL_MS)
+    stage.server.fail_over(stage.server.head.seq)
+    assert stage.call(stage.client(stage.first).counter("count").add(1)) == 2
+    assert len(stage.server.look().reports) == (2 if fault == "crash" else 1)
+
+
+@pytest.mark.long("seeds", but_first=True)
+@pytest.mark.parametrize("lead_ms", [0, 5, 20, 60, 300])
+@pytest.mark.parametrize("drained", ["active", "standby"])
+def test_a_drain_during_a_switchover_needs_no_operator(new_stage, drained, lead_ms):
+    stage = new_stage()
+    stage.run(2 * REPORT_INTERVAL_MS)
+    node, other = (stage.first, stage.second) if drained == "active" else (stage.second, stage.first)
+    stage.cluster.terminate(node)
+    stage.run(lead_ms)
+    stage.cluster.conditions.outages += 1
+    stage.run(STOP_MS - 5000)
+    stage.server.fail_over(stage.server.head.seq)
+    stage.cluster.conditions.outages -= 1
+    assert stage.call(stage.client(other).counter("count").add(1)) == 2
+    stage.until(lambda: node not in stage.cluster.processes)
+
+
+@pytest.mark.long("seeds")
+def test_processes_stop_in_time_if_the_database_stays_away(new_stage):
+    stage = new_stage()
+    stage.cluster.conditions.outages += 1
+    for node in stage.cluster.nodes:
+        stage.cluster.terminate(node)
+    stage.run(STOP_MS + 1)
+    assert not stage.cluster.processes
 
 
 def test_the_journal_frees_a_large_copy_soon_after_the_store_has_shrunk(new_stage):

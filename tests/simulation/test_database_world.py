@@ -69,6 +69,21 @@ def test_a_death_of_the_writer_at_any_failpoint_loses_nothing(point):
     assert outcome.points == Counter([point])
 
 
+@pytest.mark.long("seeds")
+def test_a_failover_that_loses_a_takeover_loses_no_write():
+    plan = (Fault(2000, "split_failover", 8000, {"after_ms": 1500}),)
+    outcome = held(SMALL, replace(PLAIN, fault_ms=10_000, faults=("split_failover",)), plan)
+    assert outcome.events["lost takeovers"] == outcome.events["former primaries brought back"] == 1
+
+
+@pytest.mark.long("seeds")
+@pytest.mark.parametrize("node", [1, 2])
+def test_a_drain_during_a_switchover_leaves_the_journal_usable(node):
+    plan = (Fault(2000, "drain", 5000, {"node": node, "lead_ms": 0, "down_ms": 4000}),)
+    outcome = held(SMALL, replace(PLAIN, fault_ms=8000, faults=("drain",)), plan)
+    assert not outcome.events["former primaries brought back"]
+
+
 def test_seeds_draw_every_fault_of_a_database():
     settings = [Setting.draw(number, "postgres") for number in range(200)]
     for setting in settings:

@@ -8,9 +8,11 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from quorate.bench.harness.launcher import CODE
+from quorate.bench.harness.launcher import CODE, WAIT_SECONDS
 from quorate.bench.harness.nodes.process import START_SECONDS, NodeProcess
 
+LINGERS: Final = "for the database before it stops"
+"""A stopping process logs this when it cannot use the database."""
 _PAUSE_S: Final = 0.02
 
 
@@ -81,9 +83,15 @@ class Processes:
         return process.end(stop_signal)
 
     def stop(self) -> None:
-        """Stops all processes. The standbys are stopped first, so that none of them takes over."""
+        """Stops all processes. The standbys are stopped first, so that none of them takes over. A process
+        that begins to wait for its database is killed."""
         for number in sorted(self.running, key=self._serves):
-            self.end(number)
+            node, deadline = self.running[number], time.monotonic() + WAIT_SECONDS
+            node.process.send_signal(signal.SIGCONT)
+            node.process.terminate()
+            while node.process.poll() is None and LINGERS not in node.said() and time.monotonic() < deadline:
+                time.sleep(_PAUSE_S)
+            self.end(number, signal.SIGKILL)
 
     def _serves(self, number: int) -> bool:
         return self.running[number].last_line().startswith("ready:")

@@ -18,7 +18,8 @@ The safety rules:
    if an asynchronous failover has lost records. If the kept records do not reach back far enough, the writer
    gives up. If several servers are on the same timeline, the writer continues on only one of them.
    (``writer.py``)
-5. No process takes over a journal that may lack acknowledged records. (``objection`` in ``journal.py``)
+5. No process takes over a journal that may lack acknowledged records. (``journal.py``) The writer
+   accepts a new timeline only after the other processes have ruled out a lost takeover. (``witnesses.py``)
 6. A node that is cut off from the database stops, so that its clients look for another node. A deposed node
    discards its cache. (``roles.py``)
 7. An append deletes old records, but only those that precede the last two whole copies of the store.
@@ -32,6 +33,7 @@ These modules do no I/O, so that the simulator can run them:
 - ``shipping.py``: the store as the engine sees it, which turns writes into steps
 - ``writer.py``, ``follower.py``: append records, and replay them
 - ``kept.py``: the latest records, in memory
+- ``witnesses.py``: the processes that the writer must hear after a failover
 - ``reports.py``, ``precedence.py``: which process is active, and which standby should succeed it
 - ``growth.py``: the limit on the journal's size
 

@@ -29,6 +29,12 @@ ACCEPTS_LOSS: Final = "which accepts the loss and raises the fencing tokens"
 """A phrase that marks error messages. If a message contains it, only ``quorate recover`` can resolve the
 problem."""
 RECOVER_ADVICE: Final = f"run {RECOVER_COMMAND}, {ACCEPTS_LOSS}"
+LOADING: Final = "loading"
+"""The role of a process whose cache has not caught up with the journal yet."""
+STANDBY: Final = "standby"
+ACTIVE: Final = "active"
+STOPPED: Final = "stopped"
+"""The role in a process's last report; see ``witnesses.py``."""
 
 
 class JournalError(Exception):

@@ -23,7 +23,7 @@ from quorate.shards.storage.database.journal import (
     Report,
     find_takeover_obstacle,
 )
-from quorate.shards.storage.database.roles import ACTIVE
+from quorate.shards.storage.database.journal import ACTIVE
 
 _I64: Final = struct.Struct(">q")
 _I32: Final = struct.Struct(">i")

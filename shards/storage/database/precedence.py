@@ -8,7 +8,8 @@ from typing import Final
 from quorate.shards.storage.database.journal import Report
 from quorate.shards.storage.database.ports import Ports
 from quorate.shards.storage.database.reports import active_report, find_missing_machines
-from quorate.shards.storage.database.roles import REPORT_INTERVAL_MS, STANDBY, Roles
+from quorate.shards.storage.database.journal import STANDBY
+from quorate.shards.storage.database.roles import REPORT_INTERVAL_MS, Roles
 
 FRESH_MS: Final = 3 * REPORT_INTERVAL_MS
 """The maximum age of a standby's report for the standby to count as alive. A standby with an older report may

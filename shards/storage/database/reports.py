@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from quorate.shards.storage.database.journal import JournalState, Report
 from quorate.shards.storage.database.ports import Ports
-from quorate.shards.storage.database.roles import ACTIVE, LOADING
+from quorate.shards.storage.database.journal import ACTIVE, LOADING
 
 
 def active_report(state: JournalState | None) -> Report | None:

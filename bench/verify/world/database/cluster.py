@@ -31,7 +31,8 @@ from quorate.shards.node.rollbacks import RollbackDetector
 from quorate.shards.storage.database import steps
 from quorate.shards.storage.database.cache import CacheDirectory
 from quorate.shards.storage.database.journal import Record, find_takeover_obstacle
-from quorate.shards.storage.database.roles import ACTIVE, STANDBY, RoleSettings
+from quorate.shards.storage.database.journal import ACTIVE, STANDBY
+from quorate.shards.storage.database.roles import Roles, RoleSettings
 from quorate.shards.storage.store.rocks import RocksStore, StoreSettings
 
 SHM_DIRECTORY: Final = "/dev/shm"
@@ -149,7 +150,7 @@ class DatabaseCluster(Hosts[bytes, Any]):
             raise InvariantViolation(f"n{node} listens without a node")
         return Listener(
             process.node,
-            RollbackDetector(process.node.engine, partial(setattr, process.roles, "doubt")).refusal,
+            RollbackDetector(process.node.engine, partial(setattr, process.roles, "suspected_loss")).refusal,
         )
 
     def close(self) -> None:
@@ -204,10 +205,10 @@ class DatabaseCluster(Hosts[bytes, Any]):
         self.heap.after(BLOCKED_POLL_MS, partial(self._poll_blocked_journal, was_blocked=is_blocked))
 
     def _is_rightly_blocked(self) -> bool:
-        """Whether the journal is legitimately blocked after a failover. In that state no process may take
-        over, because no process can know which records were lost."""
+        """Whether the journal is legitimately blocked after a failover. In that state no process may serve,
+        because no process can know which records were lost."""
         server = self.server
-        if not server.rows or any(process.roles.role == ACTIVE for process in self.processes.values()):
+        if not server.rows or any(self._can_continue(process.roles) for process in self.processes.values()):
             return False
         is_unchecked = server.head.timeline != server.timeline and not self.settings.is_lossless
         has_lost = any(not contains(server.rows, rows[-1].record) for rows in server.old_histories)
@@ -215,9 +216,15 @@ class DatabaseCluster(Hosts[bytes, Any]):
             find_takeover_obstacle(server.look(), self.settings.is_lossless)
         )
 
+    def _can_continue(self, roles: Roles) -> bool:
+        """Whether a process is active, and waits for no witness that has ended."""
+        last, running = roles.follower.last, {process.roles.id for process in self.processes.values()}
+        return roles.role == ACTIVE and running.issuperset(roles.witnesses.find_missing(last.seq if last else 0))
+
     def _restore_primary(self) -> None:
         """Unblocks the journal by bringing back a primary that has all acknowledged records. A process that
-        has seen a record which this primary lacks is restarted with an empty ``--data`` directory.
+        is still active, or has seen a record which this primary lacks, is restarted with an empty ``--data``
+        directory.
 
         An operator could also unblock the journal with ``quorate recover``. The simulation does not, because
         that command accepts the loss of acknowledged writes, and the checker could then not judge the whole
@@ -228,7 +235,7 @@ class DatabaseCluster(Hosts[bytes, Any]):
         self.events["former primaries brought back"] += 1
         for node, process in sorted(self.processes.items()):
             seen = process.roles.follower.seen
-            if seen is not None and not contains(server.rows, seen):
+            if process.roles.role == ACTIVE or (seen is not None and not contains(server.rows, seen)):
                 self.crash(node)
                 self.restart(node, is_new=True)
 

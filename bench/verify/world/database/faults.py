@@ -12,10 +12,12 @@
 - ``dump``: a database dump, which must contain a complete copy of the store
 - ``sync_failover``: loses what was not replicated; ``async_failover``: also loses up to 200 replicated
   records
+- ``split_failover``: the active process is cut off, and a standby takes over; a failover loses that takeover,
+  and then only the previous active process reaches the database
+- ``drain``: a process gets TERM around the start of a switchover, which loses nothing
 
-The other kinds are shared with simulations of Raft clusters. In a run without ``async_failover``, the
-processes run with ``--database-failover lossless``. Random failovers never lose a takeover record, because
-that is known to be unsafe; ``tests/simulation/test_database_scenes.py`` plays that case step by step.
+The other kinds are shared with simulations of Raft clusters. In a run without the last three kinds, the
+processes run with ``--database-failover lossless``.
 """
 
 from __future__ import annotations
@@ -29,8 +31,11 @@ from quorate.bench.verify.world.database.connection import Quality
 from quorate.bench.verify.world.faults import KINDS, Course, Kind, Nodes, draw_node
 from quorate.bench.verify.world.target import Details
 from quorate.primitives.errors import InvariantViolation
+from quorate.primitives.wire.ids import NodeId
 
 ASYNC_FAILOVER: Final = "async_failover"
+CHECKED_KINDS: Final = frozenset((ASYNC_FAILOVER, "split_failover", "drain"))
+"""The kinds for which the processes must check failovers, as they do by default."""
 POINTS: Final = {
     "committed": "a record has entered the journal, and its writer is not told",
     "taken_over": "that record is a takeover",
@@ -68,6 +73,18 @@ def _draw_sync_failover(random: Random, nodes: Nodes) -> Details:
 
 def _draw_async_failover(random: Random, nodes: Nodes) -> Details:
     return {**_draw_sync_failover(random, nodes), "records": random.choice((1, 3, 20, 200))}
+
+
+def _draw_split_failover(random: Random, nodes: Nodes) -> Details:
+    return {"after_ms": random.choice((100, 500, 1500))}
+
+
+def _draw_drain(random: Random, nodes: Nodes) -> Details:
+    return {
+        **draw_node(random, nodes),
+        "lead_ms": random.choice((0, 0, 10, 40, 500)),
+        "down_ms": random.choice((100, 2000, 4000)),
+    }
 
 
 def _stop(target: DatabaseCluster, details: Details) -> Course:
@@ -155,8 +172,7 @@ def _dump(target: DatabaseCluster, details: Details) -> Course:
 
 def _fail_over(target: DatabaseCluster, details: Details) -> Course:
     """Simulates a database failover. The new primary lacks the unreplicated records, and also the last
-    ``records`` replicated records. It keeps the last takeover record, unless the plan sets
-    ``loses_takeover``. The manual lists a lost takeover as a limitation."""
+    ``records`` replicated records. It keeps the last takeover record."""
     server, is_active = target.server, True
     if details["stall_ms"]:
         target.conditions.stalls += 1
@@ -164,12 +180,68 @@ def _fail_over(target: DatabaseCluster, details: Details) -> Course:
         target.conditions.stalls -= 1
     if server.rows:
         last = max(server.replicated - details.get("records", 0), server.last_takeover)
-        if details.get("loses_takeover"):
-            last = max(server.last_takeover - 1, 1)
         target.trace_fault(f"the database fails over, with {last} of {len(server.rows)} records")
         server.fail_over(last)
         if is_active:
             yield from _outage(target, details)
+
+
+def _fail_over_in_split(target: DatabaseCluster, details: Details) -> Course:
+    """Simulates two zones that lose each other. One has the primary and a standby, and the other has the
+    replica and the active process."""
+    writer, server = target.active, target.server
+    if writer is None:
+        return
+    writer_cut = _cut_off(target, {"node": writer})
+    next(writer_cut)
+    is_active = yield target.settings.takeover_ms + details["after_ms"]
+    successor = _find_known_successor(target, writer) if is_active else None
+    if successor is None:
+        next(writer_cut, None)
+        return
+    successor_cut = _cut_off(target, {"node": successor})
+    next(successor_cut)
+    target.trace_fault(f"the database fails over, without the takeover in record {server.last_takeover}")
+    target.events["lost takeovers"] += 1
+    server.fail_over(server.last_takeover - 1)
+    next(writer_cut, None)
+    yield None
+    next(successor_cut, None)
+
+
+def _find_known_successor(target: DatabaseCluster, writer: NodeId) -> NodeId | None:
+    """Returns the process that has taken over from ``writer``, if ``writer`` saw it alive before. The manual
+    lists the lost takeover of an unknown process as a limit."""
+    server, successor = target.server, target.active
+    if successor is None or successor == writer or not target.is_up(writer):
+        return None
+    roles, successor_roles = target.processes[writer].roles, target.processes[successor].roles
+    state, last, successor_last = roles.journal_state, roles.follower.last, successor_roles.follower.last
+    if state is None or last is None or successor_last is None or server.last_takeover == 1:
+        return None
+    writers = server.rows[server.last_takeover - 2].record.writer, server.head.writer
+    is_known = state.head.timeline == server.timeline and any(
+        report.id == successor_roles.id and report.silent_ms <= target.settings.gone_ms
+        for report in state.reports
+    )
+    return successor if is_known and writers == (last.writer, successor_last.writer) else None
+
+
+def _drain(target: DatabaseCluster, details: Details) -> Course:
+    """Simulates the drain of a host that has a process and the primary. The process gets TERM ``lead_ms``
+    before the primary stops."""
+    node, server = details["node"], target.server
+    if not (target.is_up(node) and server.rows):
+        return
+    target.terminate(node)
+    if not details["lead_ms"] or (yield details["lead_ms"]):
+        target.trace_fault("the primary stops for a switchover")
+        target.conditions.outages += 1
+        yield details["down_ms"]
+        target.trace_fault("the replica is promoted")
+        server.fail_over(len(server.rows))
+        target.conditions.outages -= 1
+    target.start_again(node)
 
 
 DATABASE_KINDS: Final[dict[str, Kind]] = {
@@ -187,5 +259,7 @@ DATABASE_KINDS: Final[dict[str, Kind]] = {
     "dump": Kind(_draw_nothing, _dump, times=3),
     "sync_failover": Kind(_draw_sync_failover, _fail_over),
     ASYNC_FAILOVER: Kind(_draw_async_failover, _fail_over),
+    "split_failover": Kind(_draw_split_failover, _fail_over_in_split, times=10),
+    "drain": Kind(_draw_drain, _drain, times=5),
 }
 """The kinds of faults for a cluster on a database, by name."""

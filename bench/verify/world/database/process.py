@@ -20,12 +20,11 @@ from quorate.primitives.wire.ids import NodeId
 from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.storage.database.cache import CacheDirectory
 from quorate.shards.storage.database.journal import JournalError, Record
-from quorate.shards.storage.database.roles import ACTIVE, Roles, RoleSettings, Stopping, adapt_engine_settings
+from quorate.shards.storage.database.journal import ACTIVE
+from quorate.shards.storage.database.roles import STOP_MS, Roles, RoleSettings, Stopping, adapt_engine_settings
 from quorate.shards.storage.database.shipping import ShippingStore
 from quorate.shards.storage.store.rocks import RocksStore
 
-STOP_MS: Final = 1500
-"""How long a stopping process waits for the database."""
 STARTS_MS: Final = (*[5] * 6, *[50] * 6, *[300] * 3, 2500)
 """Possible upper bounds for a node's startup time. Each start picks one bound at random."""
 IMAGE_MS: Final = 20
@@ -80,6 +79,7 @@ class SimProcess:
         self.node: ActiveNode | None = None
         self.alive = True
         self.is_stopping = False
+        self._is_out_of_time = False
         self.compare_ms = 0
         """The time of the next comparison with the writer's store. A standby compares its own cache; the
         writer compares a newly built one."""
@@ -160,7 +160,9 @@ class SimProcess:
             self._pause.resume()
 
     def _give_up(self) -> None:
+        self._is_out_of_time = True
         self._journal.give_up()
+        self._pause.resume()
         if self.alive:
             raise InvariantViolation(f"{self._trace_name} still runs {STOP_MS} ms after TERM")
 
@@ -213,11 +215,20 @@ class SimProcess:
         if self.is_stopping:
             raise Stopping
 
+    async def linger(self, duration_ms: int) -> None:
+        if not self._is_out_of_time:
+            await self._pause_for(duration_ms)
+        if self._is_out_of_time:
+            raise Stopping
+
     async def _wait(self, duration_ms: int) -> None:
         if not self.is_stopping:
-            pause = self._pause = Future()
-            self.after(duration_ms, pause.resume)
-            await pause
+            await self._pause_for(duration_ms)
+
+    async def _pause_for(self, duration_ms: int) -> None:
+        pause = self._pause = Future()
+        self.after(duration_ms, pause.resume)
+        await pause
 
     def start_node(self, store: ShippingStore, cluster: bytes) -> None:
         if store is not self._store:
