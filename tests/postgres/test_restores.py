@@ -1,12 +1,14 @@
 """Data moves between Raft and a database, and a database that has lost writes hands out no old tokens."""
 
 import signal
+import time
 
 import pytest
 
 import quorate.blocking
 import quorate.testing
 from quorate.bench.harness.nodes.process import NodeProcess
+from quorate.bench.verify.postgres.server import OWNER
 from quorate.bench.verify.workloads.machine import Tally
 from quorate.ops.backups import databases
 from quorate.ops.cli.exits import Failure
@@ -162,6 +164,24 @@ def test_no_process_serves_while_a_backup_is_read_or_old_locks_last(cluster, ser
         cluster.end(0, signal.SIGKILL)
     databases.recover(server.url, cluster.schema, lambda: True, lock_wait_s=None)
     assert waits == [70, 80]
+
+
+@pytest.mark.long("faults")
+def test_restore_and_recover_work_on_a_server_that_closes_idle_connections(cluster, server, tmp_path, monkeypatch):
+    sleep = time.sleep
+
+    def pause(seconds=0):
+        server.sql(f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '{OWNER}'")
+        sleep(databases.IDLE_S)
+        return True
+
+    cluster.start(0)
+    done("counter", "add", "visits", "1", url=cluster.url)
+    done("snapshot", "save", str(tmp_path / "backup"), url=cluster.url)
+    cluster.stop()
+    on_sleep(monkeypatch, pause)
+    databases.restore(tmp_path / "backup", server.url, f"{cluster.schema}_copy", None, lock_wait_s=None)
+    assert databases.recover(server.url, cluster.schema, pause, lock_wait_s=None)
 
 
 @pytest.mark.long("faults")

@@ -50,14 +50,17 @@ class DatabaseConnection:
     threads shut the socket down if a statement takes too long, or if another server has become the primary.
     """
 
-    def __init__(self, url: str, timeout_s: float) -> None:
+    def __init__(self, url: str, timeout_s: float, *, idle_s: float = math.inf) -> None:
         """``timeout_s`` is the timeout of a statement. If a statement exceeds its timeout, the timeout
-        doubles for later runs of that statement, so that a slow database is still usable. Raises
-        :class:`BadUrl` if ``url`` is invalid."""
+        doubles for later runs of that statement, so that a slow database is still usable. After a pause
+        of ``idle_s``, the next statement opens a new connection, since a server or proxy may have dropped the
+        idle one. Raises :class:`BadUrl` if ``url`` is invalid."""
         self._parameters: Final = parse_url(url)
         self.place = format_location(self._parameters)
         """The server and the database, for messages."""
         self._timeout_s: Final = timeout_s
+        self._idle_s: Final = idle_s
+        self._used_s = math.inf
         self._timeouts_by_sql: Final[dict[bytes, float]] = {}
         self._primary: Primary | None = None
         self._preferred: Primary | None = None
@@ -106,6 +109,8 @@ class DatabaseConnection:
         single statement, and parameters and results are binary. Without ``values``, ``sql`` may have several
         statements, and the rows of the last statement are returned as text. Raises :class:`JournalError` if
         the transaction fails."""
+        if time.monotonic() - self._used_s >= self._idle_s:
+            self.disconnect()
         pgconn = (self._primary or self._connect()).connection.pgconn
         limit_s, began_s, self._warning = (
             self._timeouts_by_sql.get(sql, self._timeout_s),
@@ -123,7 +128,8 @@ class DatabaseConnection:
             raise JournalError(self._format_error(str(error))) from None
         finally:
             self._began_s = self._deadline_s = math.inf
-        elapsed_s = time.monotonic() - began_s
+        self._used_s = time.monotonic()
+        elapsed_s = self._used_s - began_s
         if result.status in (pq.ExecStatus.TUPLES_OK, pq.ExecStatus.COMMAND_OK) and not self._warning:
             if limit_s > self._timeout_s and elapsed_s < limit_s / 4:
                 self._timeouts_by_sql[sql] = limit_s / 2
@@ -171,6 +177,7 @@ class DatabaseConnection:
         with self._lock:
             self._primary, self._socket = primary, socket.socket(fileno=os.dup(connection.fileno()))
         self.place, self._preferred, self._successor = primary.place, primary, ""
+        self._used_s = time.monotonic()
         if connection.info.parameter_status("standard_conforming_strings") != "on":
             self.run(b"SET standard_conforming_strings = on")  # pgbouncer keeps this setting for its client.
         return primary
