@@ -5,11 +5,13 @@ import shutil
 import signal
 import subprocess
 import sys
+import time
 import urllib.request
 
 import pytest
 
 import quorate.blocking
+from quorate import StateMachine, command, query
 from quorate.bench.verify.workloads.machine import Tally
 from quorate.ops.nodes.issuing import create_ca, create_node
 from tests.helpers.databases import a_cluster
@@ -213,3 +215,33 @@ def test_a_standby_with_an_edited_class_takes_over_and_changes_only_later_calls(
         cluster.end(0, signal.SIGKILL)
         assert cluster.active() == 1
         assert tally.call("add", 1) == 102
+
+
+class Sleeper(StateMachine, version=1):
+    @command
+    def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)
+
+    @query
+    def doze(self, seconds: float) -> None:
+        time.sleep(seconds)
+
+
+@pytest.mark.long("scenarios")
+@pytest.mark.parametrize(("method", "name"), [("call", "sleep"), ("ask", "doze")])
+def test_the_journal_gets_records_while_a_call_of_a_state_machine_waits(
+    cluster, server, tmp_path, monkeypatch, method, name
+):
+    """Silence would make a standby take over."""
+    monkeypatch.chdir(tmp_path)
+    imports = "import time\nfrom quorate import StateMachine, command, query\n"
+    (tmp_path / "sleeper.py").write_text(imports + inspect.getsource(Sleeper))
+    cluster.start(0, "--machine=sleeper")
+    empty_records = f"SELECT count(*) FROM {cluster.schema}.journal WHERE body = ''"
+    with quorate.blocking.connect(cluster.url, session_timeout=GUARD_S) as client:
+        run = getattr(client.machine("sleeper", kind=Sleeper), method)
+        run(name, 0)
+        before = int(server.sql(empty_records))
+        with pytest.raises(quorate.QuorateError):
+            run(name, GUARD_S)
+    assert int(server.sql(empty_records)) > before + 1

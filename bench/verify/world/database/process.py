@@ -283,6 +283,9 @@ class SimProcess:
         requested, self._requested_round = self._requested_round, None
         return requested
 
+    def is_node_busy(self) -> bool:
+        return False  # Simulated calls take no time.
+
     def on_synced(self, round_number: int) -> None:
         self._check_durable(round_number)
         if self.node is not None:
