@@ -23,12 +23,13 @@ def url_of_environment() -> str | None:
     return os.environ.get(DATABASE_VARIABLE, "").strip() or None
 
 
-def check_url(url: str) -> str:
-    """Returns ``url`` if it names a database, and loads the driver. Raises Failure."""
+def check_url(url: str, *, allows_plaintext: bool = False) -> str:
+    """Returns ``url`` if it names a database, and loads the driver. Raises Failure, also if the URL leaves
+    open how a connection to another host is protected."""
     if not url.strip():
-        raise Failure("--database is empty: expected a URL such as postgresql://db/app")
+        raise Failure("--database is empty: expected a URL such as postgresql://db/app?sslmode=verify-full")
     try:
-        from quorate.shards.storage.database.url import BadUrl, parse_url  # only now is the driver needed
+        from quorate.shards.storage.database import url as urls  # only now is the driver needed
     except ImportError as error:
         if "psycopg" not in f"{error.name} {error}" and "pq wrapper" not in str(error):
             raise
@@ -36,9 +37,15 @@ def check_url(url: str) -> str:
             f"--database needs the driver for PostgreSQL: {format_install_hint('postgres')}"
         ) from None
     try:
-        parse_url(url)
-    except BadUrl as error:
+        parameters = urls.parse_url(url)
+    except urls.BadUrl as error:
         raise Failure(f"--database: {error}") from None
+    if not allows_plaintext and urls.lacks_ssl_mode(parameters):
+        raise Failure(
+            f"--database names no sslmode, so others on the network could read or impersonate the database "
+            f"{urls.format_location(parameters)}; add sslmode=verify-full and sslrootcert=CA-FILE to the URL, "
+            "or set PGSSLMODE and PGSSLROOTCERT; on a network that you trust, use sslmode=prefer"
+        )
     return url
 
 

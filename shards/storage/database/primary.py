@@ -33,7 +33,7 @@ from psycopg.conninfo import make_conninfo
 
 from quorate.shards.replica.interfaces.database_flags import RECOVER_COMMAND
 from quorate.shards.storage.database.journal import JournalError, Refused
-from quorate.shards.storage.database.url import format_location, format_server, get_parameter, without_secrets
+from quorate.shards.storage.database.url import format_location, format_server, get_parameter, read_service, without_secrets
 
 VERSION_MIN: Final = 13
 CONNECT_TIMEOUT_S: Final = 3
@@ -238,16 +238,8 @@ class _PrimarySearch:
 def _split_by_host(url_parameters: Parameters) -> list[Parameters]:
     """Splits the connection parameters into one set for each host. Raises :class:`Refused` if the numbers of
     hosts and ports do not match."""
-    parameters = {"fallback_application_name": "quorate", **url_parameters}
-    if get_parameter(
-        url_parameters, "service"
-    ):  # Only libpq reads the service file, and only when it begins to connect.
-        probe = pq.PGconn.connect_start(make_conninfo("", **url_parameters).encode())
-        options = {option.keyword.decode(): option.val for option in probe.info}
-        probe.finish()
-        for name in ("host", "hostaddr", "port", "connect_timeout"):
-            if value := options[name]:
-                parameters[name] = value.decode()
+    from_service = read_service(url_parameters, "host", "hostaddr", "port", "connect_timeout")
+    parameters = {"fallback_application_name": "quorate", **url_parameters, **from_service}
     parameters.setdefault("connect_timeout", os.environ.get("PGCONNECT_TIMEOUT") or str(CONNECT_TIMEOUT_S))
     parameters.update(client_encoding="UTF8", target_session_attrs="any")
     texts = {name: get_parameter(parameters, name) for name in ("host", "hostaddr", "port")}

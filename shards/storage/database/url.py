@@ -1,4 +1,4 @@
-"""Parses the database's URL, and decides which parts of it messages may show.
+"""Parses and checks the database's URL, and decides which parts of it messages may show.
 
 If a URL is mistyped, its password may be parsed as another part of the URL. So messages show only the hosts,
 the ports and the name of the database, and only if these look like valid names.
@@ -11,11 +11,13 @@ import os
 import re
 from collections.abc import Mapping
 from difflib import get_close_matches
+from functools import partial
+from itertools import zip_longest
 from typing import Final
 
 import psycopg
 from psycopg import pq
-from psycopg.conninfo import conninfo_to_dict
+from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 _URL_FORMAT: Final = "postgresql://USER:PASSWORD@HOST:PORT/DATABASE"
 _ESCAPE_ADVICE: Final = "write @ / ? # % & and spaces in a password as %40 %2F %3F %23 %25 %26 %20"
@@ -32,6 +34,9 @@ _ENV_VARIABLES: Final = {
     "port": "PGPORT",
     "dbname": "PGDATABASE",
     "service": "PGSERVICE",
+    "sslmode": "PGSSLMODE",
+    "sslrootcert": "PGSSLROOTCERT",
+    "gssencmode": "PGGSSENCMODE",
 }
 
 
@@ -103,6 +108,38 @@ def get_parameter(parameters: Mapping[str, str], name: str) -> str:
     """Returns the connection parameter ``name``, or else the matching environment variable, such as
     ``PGHOST``; empty if neither is set."""
     return parameters.get(name) or os.environ.get(_ENV_VARIABLES[name], "")
+
+
+def read_service(parameters: Mapping[str, str], *names: str) -> dict[str, str]:
+    """If ``parameters`` name a service, returns the values that libpq uses for ``names``, including its
+    defaults. Otherwise returns nothing."""
+    if not get_parameter(parameters, "service"):
+        return {}
+    # Only libpq reads the service file, and only when it begins to connect.
+    probe = pq.PGconn.connect_start(make_conninfo("", **parameters).encode())
+    options = {option.keyword.decode(): option.val for option in probe.info}
+    probe.finish()
+    return {name: value.decode() for name in names if (value := options[name])}
+
+
+def lacks_ssl_mode(url_parameters: Mapping[str, str]) -> bool:
+    """Whether a connection to another host would use libpq's default ``sslmode``. That mode verifies no
+    certificate, and falls back to plain text."""
+    from_service = read_service(url_parameters, "host", "hostaddr", "sslmode", "sslrootcert", "gssencmode")
+    if from_service.get("sslmode") == "prefer":
+        del from_service["sslmode"]
+    get = partial(get_parameter, {**url_parameters, **from_service})
+    if get("sslmode") or get("sslrootcert") == "system" or get("gssencmode") == "require":
+        return False
+    targets = zip_longest(get("hostaddr").split(","), get("host").split(","), fillvalue="")
+    return not all(_is_local(address or host) for address, host in targets)
+
+
+def _is_local(host: str) -> bool:
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host.lower() in ("", "localhost") or host.startswith(("/", "@"))
 
 
 def format_server(parameters: Mapping[str, str]) -> str:
