@@ -52,8 +52,8 @@ from quorate.shards.storage.store.rocks import OFFLINE, RocksStore
 
 DATABASE_TIMEOUT_S: Final = 30.0
 IDLE_S: Final = 0.5
-"""The commands pause for minutes, to load data and to wait for the user and for old locks. They reconnect after
-any pause of this length."""
+"""The commands pause for minutes, to load data and to wait for the user and for old locks. They reconnect
+after any pause of this length."""
 QUIET_S: Final = 2.0
 """If a journal gets no new record for this many seconds, it is assumed to have no active process."""
 _PAUSE_S: Final = 0.01

@@ -42,9 +42,9 @@ def check_url(url: str, *, allows_plaintext: bool = False) -> str:
         raise Failure(f"--database: {error}") from None
     if not allows_plaintext and urls.lacks_ssl_mode(parameters):
         raise Failure(
-            f"--database names no sslmode, so others on the network could read or impersonate the database "
-            f"{urls.format_location(parameters)}; add sslmode=verify-full and sslrootcert=CA-FILE to the URL, "
-            "or set PGSSLMODE and PGSSLROOTCERT; on a network that you trust, use sslmode=prefer"
+            "--database names no sslmode, so others on the network could read or impersonate the database "
+            f"{urls.format_location(parameters)}; add sslmode=verify-full and sslrootcert=CA-FILE to the "
+            "URL, or set PGSSLMODE and PGSSLROOTCERT; on a network that you trust, use sslmode=prefer"
         )
     return url
 

@@ -45,10 +45,9 @@ from quorate.shards.runtime.process.config import (
     parse_host_port,
 )
 from quorate.shards.runtime.process.listeners import Listeners, reachable_address
-from quorate.shards.storage.database.journal import Report
+from quorate.shards.storage.database.journal import ACTIVE, STANDBY, Report
 from quorate.shards.storage.database.ports import Ports, etcd_service
 from quorate.shards.storage.database.reports import active_report
-from quorate.shards.storage.database.journal import ACTIVE, STANDBY
 from quorate.shards.storage.database.roles import REPORT_INTERVAL_MS, Roles
 
 POLL_S: Final = 0.05

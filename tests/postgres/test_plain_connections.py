@@ -61,7 +61,9 @@ def test_a_service_file_counts_like_the_url(line, refused, tmp_path, monkeypatch
     assert is_refused("service=app") == refused
 
 
-@pytest.mark.parametrize("words", ["serve --listen ADDRESS", "recover --yes", "snapshot restore FILE", "check perf"])
+@pytest.mark.parametrize(
+    "words", ["serve --listen ADDRESS", "recover --yes", "snapshot restore FILE", "check perf"]
+)
 def test_each_command_refuses_a_url_without_an_sslmode(words, tmp_path, capsys):
     (tmp_path / "backup").touch()
     port = free_port(2)

@@ -167,7 +167,9 @@ def test_no_process_serves_while_a_backup_is_read_or_old_locks_last(cluster, ser
 
 
 @pytest.mark.long("faults")
-def test_restore_and_recover_work_on_a_server_that_closes_idle_connections(cluster, server, tmp_path, monkeypatch):
+def test_restore_and_recover_work_on_a_server_that_closes_idle_connections(
+    cluster, server, tmp_path, monkeypatch
+):
     sleep = time.sleep
 
     def pause(seconds=0):
@@ -265,6 +267,23 @@ def test_a_client_or_process_that_has_seen_more_than_a_disk_snapshot_says_so(wit
             cluster.start(2)
         with quorate.blocking.connect(cluster.url) as client:
             assert next_token(client) > token
+
+
+@pytest.mark.long("faults")
+def test_tokens_keep_rising_after_a_restore_that_nothing_shows(tmp_path):
+    def highest_token(count):
+        cluster.start(0)
+        with quorate.blocking.connect(cluster.url) as client:
+            token = max(next_token(client) for _ in range(count))
+        cluster.stop()
+        return token
+
+    with a_server() as server, a_cluster(server.url, tmp_path) as cluster:
+        highest_token(1)
+        snapshot = DiskSnapshot(server)
+        lost_token = highest_token(5)
+        snapshot.restore()
+        assert highest_token(1) > lost_token
 
 
 @pytest.mark.long("faults")

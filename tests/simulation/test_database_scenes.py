@@ -13,9 +13,14 @@ from quorate.bench.verify.world.database.cluster import DatabaseCluster
 from quorate.bench.verify.world.database.connection import Quality
 from quorate.bench.verify.world.tasks import Task
 from quorate.primitives.handles.handle import LeaseState
-from quorate.shards.storage.database.journal import JournalError
-from quorate.shards.storage.database.journal import ACTIVE, STANDBY
-from quorate.shards.storage.database.roles import GONE_MIN_MS, POLL_MS, REPORT_INTERVAL_MS, STOP_MS, RoleSettings
+from quorate.shards.storage.database.journal import ACTIVE, STANDBY, JournalError
+from quorate.shards.storage.database.roles import (
+    GONE_MIN_MS,
+    POLL_MS,
+    REPORT_INTERVAL_MS,
+    STOP_MS,
+    RoleSettings,
+)
 
 PATIENCE_MS = 20_000
 TAKEOVER_MS = 2000

@@ -299,6 +299,11 @@ class Proposals:
         self._queue.append((data, record, origin))
         self._bytes += len(data)
 
+    def add_first(self, data: bytes, record: Record, origin: Origin) -> None:
+        """Like :meth:`add`, but puts the record ahead of all queued records."""
+        self._queue.insert(0, (data, record, origin))
+        self._bytes += len(data)
+
     def replace(self, prepared: list[Proposal]) -> None:
         """Replaces the queued records with ``prepared``. That list has a rewritten version of each queued
         record, in the same order, and may have additional records in between."""

@@ -11,8 +11,8 @@ import time
 from typing import Final
 
 from quorate.shards.replica.interfaces.store import StoreFailed
-from quorate.shards.storage.database.reports import active_report, find_missing_machines
 from quorate.shards.storage.database.journal import ACTIVE, STANDBY
+from quorate.shards.storage.database.reports import active_report, find_missing_machines
 from quorate.shards.storage.database.roles import REPORT_INTERVAL_MS, Roles
 
 GRACE_S_BY_ROLE: Final = {STANDBY: 3.0, ACTIVE: 8.0}

@@ -11,6 +11,7 @@ from typing import Any, Final
 from quorate.shards.logs import log
 from quorate.shards.storage.database.connection import PRIMARY_SEARCH_AFTER_S, DatabaseConnection, Rows
 from quorate.shards.storage.database.journal import (
+    ACTIVE,
     FORMAT,
     UNFINISHED,
     Incompatible,
@@ -23,7 +24,6 @@ from quorate.shards.storage.database.journal import (
     Report,
     find_takeover_obstacle,
 )
-from quorate.shards.storage.database.journal import ACTIVE
 
 _I64: Final = struct.Struct(">q")
 _I32: Final = struct.Struct(">i")

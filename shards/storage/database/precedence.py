@@ -5,10 +5,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.shards.storage.database.journal import Report
+from quorate.shards.storage.database.journal import STANDBY, Report
 from quorate.shards.storage.database.ports import Ports
 from quorate.shards.storage.database.reports import active_report, find_missing_machines
-from quorate.shards.storage.database.journal import STANDBY
 from quorate.shards.storage.database.roles import REPORT_INTERVAL_MS, Roles
 
 FRESH_MS: Final = 3 * REPORT_INTERVAL_MS

@@ -33,7 +33,13 @@ from psycopg.conninfo import make_conninfo
 
 from quorate.shards.replica.interfaces.database_flags import RECOVER_COMMAND
 from quorate.shards.storage.database.journal import JournalError, Refused
-from quorate.shards.storage.database.url import format_location, format_server, get_parameter, read_service, without_secrets
+from quorate.shards.storage.database.url import (
+    format_location,
+    format_server,
+    get_parameter,
+    read_service,
+    without_secrets,
+)
 
 VERSION_MIN: Final = 13
 CONNECT_TIMEOUT_S: Final = 3

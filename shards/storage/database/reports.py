@@ -3,9 +3,8 @@ process would need in order to take over."""
 
 from __future__ import annotations
 
-from quorate.shards.storage.database.journal import JournalState, Report
+from quorate.shards.storage.database.journal import ACTIVE, LOADING, JournalState, Report
 from quorate.shards.storage.database.ports import Ports
-from quorate.shards.storage.database.journal import ACTIVE, LOADING
 
 
 def active_report(state: JournalState | None) -> Report | None:

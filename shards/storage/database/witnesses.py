@@ -42,7 +42,9 @@ class Witnesses:
             self._timeline, self.timeline_seen_ms, self._heard = state.timeline, now_ms, {}
         for report in state.reports:
             # A report's age may mix the clocks of two servers, so only a falling age shows a new report.
-            is_new = is_same_timeline and report.silent_ms < self._ages_ms.get(report.id, report.silent_ms + 1)
+            is_new = is_same_timeline and report.silent_ms < self._ages_ms.get(
+                report.id, report.silent_ms + 1
+            )
             if is_new or report.role == STOPPED or report.id in self._heard:
                 self._heard[report.id] = report
         self._ages_ms = {report.id: report.silent_ms for report in state.reports}

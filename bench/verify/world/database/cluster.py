@@ -30,8 +30,7 @@ from quorate.primitives.wire.ids import NodeId
 from quorate.shards.node.rollbacks import RollbackDetector
 from quorate.shards.storage.database import steps
 from quorate.shards.storage.database.cache import CacheDirectory
-from quorate.shards.storage.database.journal import Record, find_takeover_obstacle
-from quorate.shards.storage.database.journal import ACTIVE, STANDBY
+from quorate.shards.storage.database.journal import ACTIVE, STANDBY, Record, find_takeover_obstacle
 from quorate.shards.storage.database.roles import Roles, RoleSettings
 from quorate.shards.storage.store.rocks import RocksStore, StoreSettings
 
@@ -219,7 +218,9 @@ class DatabaseCluster(Hosts[bytes, Any]):
     def _can_continue(self, roles: Roles) -> bool:
         """Whether a process is active, and waits for no witness that has ended."""
         last, running = roles.follower.last, {process.roles.id for process in self.processes.values()}
-        return roles.role == ACTIVE and running.issuperset(roles.witnesses.find_missing(last.seq if last else 0))
+        return roles.role == ACTIVE and running.issuperset(
+            roles.witnesses.find_missing(last.seq if last else 0)
+        )
 
     def _restore_primary(self) -> None:
         """Unblocks the journal by bringing back a primary that has all acknowledged records. A process that

@@ -19,9 +19,14 @@ from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.wire.ids import NodeId
 from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.storage.database.cache import CacheDirectory
-from quorate.shards.storage.database.journal import JournalError, Record
-from quorate.shards.storage.database.journal import ACTIVE
-from quorate.shards.storage.database.roles import STOP_MS, Roles, RoleSettings, Stopping, adapt_engine_settings
+from quorate.shards.storage.database.journal import ACTIVE, JournalError, Record
+from quorate.shards.storage.database.roles import (
+    STOP_MS,
+    Roles,
+    RoleSettings,
+    Stopping,
+    adapt_engine_settings,
+)
 from quorate.shards.storage.database.shipping import ShippingStore
 from quorate.shards.storage.store.rocks import RocksStore
 

@@ -22,6 +22,7 @@ from quorate.primitives.wire.records import (
     Marker,
     Open,
     Query,
+    Raise,
     Record,
     Register,
     decode_answer,
@@ -38,6 +39,7 @@ from quorate.primitives.wire.records import (
     encode_marker,
     encode_open,
     encode_query,
+    encode_raise,
     encode_register,
 )
 
@@ -55,6 +57,7 @@ ENCODED += [
     (EndSession(ID, 2), encode_end_session(EndSession(ID, 2))),
     (Expire(ID, 2), encode_expire(Expire(ID, 2))),
     (Fire(2), encode_fire(Fire(2))),
+    (Raise(1 << 50), encode_raise(Raise(1 << 50))),
     (Marker(b"nonce"), encode_marker(Marker(b"nonce"))),
     (
         Open(SlotId(1), PRIMITIVE, 3, 16, Revision(4), b"c"),
