@@ -239,9 +239,9 @@ def test_the_journal_gets_records_while_a_call_of_a_state_machine_waits(
     cluster.start(0, "--machine=sleeper")
     empty_records = f"SELECT count(*) FROM {cluster.schema}.journal WHERE body = ''"
     with quorate.blocking.connect(cluster.url, session_timeout=GUARD_S) as client:
-        run = getattr(client.machine("sleeper", kind=Sleeper), method)
-        run(name, 0)
+        sleeper = client.machine("sleeper", kind=Sleeper)
+        sleeper.call("sleep", 0)
         before = int(server.sql(empty_records))
         with pytest.raises(quorate.QuorateError):
-            run(name, GUARD_S)
+            getattr(sleeper, method)(name, GUARD_S)
     assert int(server.sql(empty_records)) > before + 1

@@ -77,9 +77,9 @@ def test_a_failover_that_loses_a_takeover_loses_no_write():
 
 
 @pytest.mark.long("seeds")
-@pytest.mark.parametrize("node", [1, 2])
-def test_a_drain_during_a_switchover_leaves_the_journal_usable(node):
-    plan = (Fault(2000, "drain", 5000, {"node": node, "lead_ms": 0, "down_ms": 4000}),)
+@pytest.mark.parametrize("drained", [1, 2])
+def test_a_drain_during_a_switchover_leaves_the_journal_usable(drained):
+    plan = (Fault(2000, "drain", 5000, {"node": drained, "lead_ms": 0, "down_ms": 4000}),)
     outcome = held(SMALL, replace(PLAIN, fault_ms=8000, faults=("drain",)), plan)
     assert not outcome.events["former primaries brought back"]
 
