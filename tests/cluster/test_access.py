@@ -71,7 +71,7 @@ def test_clients_without_a_valid_token_are_refused_in_every_style(secured: Secur
             async with quorate.connect(secured.url) as client:
                 with pytest.raises(PermissionDenied, match="show a token"):
                     await client.map("shop-a").get("x")
-            forged = (secured.folder / "alice").read_text().strip()[:-1] + "!"
+            forged = (secured.folder / "alice").read_text().strip() + "a"
             async with quorate.connect(secured.url, token=forged) as client:
                 with pytest.raises(PermissionDenied, match="the token is not valid"):
                     await client.map("shop-a").put("x", 1)

@@ -77,7 +77,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
 @both_loops
 async def test_a_token_is_enough_and_nothing_is_not(node: Node) -> None:
     good = await anyio.to_thread.run_sync(node.token, "alice")
-    forged = good.read_text().strip()[:-1] + "!"
+    forged = good.read_text().strip() + "a"
     with anyio.fail_after(GUARD_S):
         async with node.client(good) as client:
             assert await client.counter("c").increment() > 0
