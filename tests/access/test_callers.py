@@ -23,9 +23,10 @@ LIFETIME_S = 3
 
 
 def refusal(call, *arguments):
-    """Makes a call that must be refused."""
-    with pytest.raises(Refused) as caught:
-        call(*arguments)
+    """Makes a call that must be refused. It gets its own thread, because a broken pipe stays in the thread's
+    OpenSSL errors, and would fail the next read of a healthy socket (CPython's issue 148594)."""
+    with pytest.raises(Refused) as caught, ThreadPoolExecutor(1) as thread:
+        thread.submit(call, *arguments).result()
     return caught.value
 
 
