@@ -29,7 +29,6 @@ from quorate.router.links.link import ByteLink
 from quorate.shards.engine.engine import Engine
 from quorate.shards.frontends.gate.gate import Gate
 from quorate.shards.logs import log
-from quorate.shards.replica.interfaces.surroundings import Clock
 from quorate.shards.replica.system.access import Access, digest_of
 from quorate.shards.replica.system.state import ClusterState, NodeState
 
@@ -54,7 +53,6 @@ class PartitionWatcher:
         address: str,
         dial: Callable[[str], Awaitable[ByteLink]],
         *,
-        clock: Clock,
         random: Random,
     ) -> None:
         """``address`` is this node's address, and ``dial`` connects to it."""
@@ -62,7 +60,6 @@ class PartitionWatcher:
         self._gate: Final = gate
         self._address: Final = address
         self._dial: Final = dial
-        self._clock: Final = clock
         self._random: Final = random
         self._peer_offset = 0
         self._wider_reach_counts: Final[Counter[NodeId]] = Counter()
@@ -128,7 +125,7 @@ class PartitionWatcher:
         leader = self._engine.groups[SYSTEM_GROUP].leader_node
         ordered_peers.sort(key=lambda peer: peer != leader)  # Ask the leader first: the others may lag, too.
         client_context = attach(
-            [self._address], self._dial, name="links", clock=self._clock.monotonic_ms, random=self._random
+            [self._address], self._dial, name="links", clock=_loop_ms, random=self._random
         )
         with trio.move_on_after(CHECK_INTERVAL_S * self._engine.timing.timeout_scale):
             async with client_context as client, trio.open_nursery() as nursery:
@@ -189,3 +186,9 @@ class PartitionWatcher:
         if self._digest[0] is not access:
             self._digest = access, digest_of(access)
         return bool(view["access"] != self._digest[1])
+
+
+def _loop_ms() -> int:
+    """The event loop's time. A client reads its clock while trio cancels a call, where nothing may raise. The
+    platform's clock does raise, once the simulator has killed the process."""
+    return int(trio.current_time() * 1000)

@@ -81,7 +81,7 @@ def list_jobs(
         yield "measuring the disk's space", partial(watch_space, space, engine, parts.loop)
     yield "counting for quotas", partial(count_quotas, parts, gateways)
     partition_watcher = PartitionWatcher(
-        engine, gate, parts.address, parts.dial_local, clock=platform.clock, random=platform.random
+        engine, gate, parts.address, parts.dial_local, random=platform.random
     )
     yield "looking for cut links", partition_watcher.run
     if config.bootstrap_wait_s:
