@@ -21,6 +21,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.long("languages")]
 PROGRAMS = Path(__file__).with_name("clients")
 REMOVED = re.compile(
     r"Semaphore.* [Rr]esize\(| [Ee]arlierForms\b|quorate\.TaskInfo: +public quorate\.TaskInfo\("
+    r"|HeldLocks struct \{ Token |quorate\.Held(Locks)?: .* token\(\)"
 )
 """The declarations whose removal the changelog announces."""
 
