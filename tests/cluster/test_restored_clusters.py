@@ -190,7 +190,7 @@ def test_a_backup_goes_through_a_link_and_replaces_no_pipe(tmp_path: Path) -> No
 
 
 @pytest.mark.long("faults")
-def test_a_consumer_gets_the_entries_that_take_the_place_of_lost_ones(tmp_path: Path) -> None:
+def test_a_consumer_gets_the_entries_that_follow_lost_ones(tmp_path: Path) -> None:
     port, data = free_port(1), tmp_path / "data"
     url, peer = f"quorate://127.0.0.1:{port}", f"127.0.0.1:{port + 100}"
     nodes = [serve(data, port, "--cluster", f"n1={peer}", "--groups", "4")]
@@ -250,7 +250,7 @@ def test_a_consumer_gets_the_entries_that_take_the_place_of_lost_ones(tmp_path: 
             await until(7)
             while not ends:
                 await trio.sleep(0.01)
-            assert "new ones have their indexes" in ends[0]
+            assert "that were read may be lost" in ends[0]
             nursery.cancel_scope.cancel()
 
     try:

@@ -15,6 +15,7 @@ from quorate.primitives import registry
 from quorate.primitives.handles.handle import InterruptProtected
 from quorate.primitives.handles.holding import Held
 from quorate.primitives.host.requests import OPERATIONS
+from quorate.primitives.levels import LEVEL
 from quorate.router.client.openers import Openers
 from quorate.router.client.together import Together
 from tests.helpers.local_group import Group
@@ -526,6 +527,7 @@ def examples(method: Any) -> tuple[Any, ...]:
 async def called(kind: str, name: str, *, as_step: bool) -> tuple[Any, dict[bytes, bytes]]:
     """The result of a method in a new group, and the rows of the primitive afterwards."""
     shop = Shop(Group())
+    shop.group_of_raft.entry_level = LEVEL
     owner = await prepared(shop, kind)
     waits = {"compute": ("a", abs) if "Map" in kind else (abs,), "wait_for": (["a"],)}
     arguments, options = ARGUMENTS.get(kind, {}).get(name, waits.get(name, ())), {}
