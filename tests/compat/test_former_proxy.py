@@ -85,6 +85,7 @@ def test_a_service_of_release_1_2_is_refused_with_what_to_upgrade(command, servi
     assert "UpgradeNeeded" in done.stderr and "upgrade it to release 1.3 or later" in done.stderr, done.stderr
 
 
+@pytest.mark.interpreted  # The generators read the sources of compiled modules.
 def test_a_proxy_gets_all_calls_but_those_with_later_options(language, later_clients, cluster, tmp_path):
     printed, _ = run(build(language, later_clients, tmp_path), f"{cluster.url}/{tmp_path.name}")
     assert printed == [*["refused"] * 4, "1", "boom"]
