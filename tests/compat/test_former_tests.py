@@ -38,6 +38,10 @@ EXCEPTIONS: Final[dict[str, str]] = {
     "::test_an_exit_in_a_thread_pool_frees_no_permit_that_an_open_block_needs": (
         "The blocking client guessed which block an exit ends, so a block could miss its loss."
     ),
+    "tests/cluster/test_restored_clusters.py"
+    "::test_a_consumer_gets_the_entries_that_take_the_place_of_lost_ones": (
+        "A restored log gave new entries the indexes of lost ones, and its error said so."
+    ),
     "tests/docs/test_production_setup.py"
     "::test_the_page_leads_to_a_cluster_with_users_zones_backups_and_metrics": (
         "Every certificate was an administrator of a new cluster."
