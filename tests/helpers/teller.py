@@ -14,6 +14,7 @@ import trio
 import quorate
 from quorate.bench.verify.streams.trio_runtime import TrioRuntime
 from quorate.bench.verify.workloads.bank import BankWorkload
+from quorate.primitives.levels import LEVEL
 
 CALLERS = 3
 SESSION_S = 2.0
@@ -24,6 +25,7 @@ PAUSE_S = 0.2
 async def main(url, number, journal):
     bank = BankWorkload(first=number * 1_000_000)
     bank.noted = lambda at, call: journal.write(f"{json.dumps([at, asdict(call)])}\n")
+    bank.trusts_get_many = LEVEL > 16
     is_over = False
 
     async def call(runtime):
