@@ -196,7 +196,7 @@ BoundMethod = Callable[..., Awaitable[Any]]
 
 
 async def _transact(
-    session: Session, transact: BoundMethod, steps: list[dict[str, Any]], **options: Any
+    session: Session, transact: BoundMethod, /, steps: list[dict[str, Any]], **options: Any
 ) -> list[dict[str, Any]]:
     if len(steps) > CALLS_MAX:
         raise TooLarge(f"a transaction of {len(steps)} steps; at most {CALLS_MAX} are allowed")
@@ -232,7 +232,7 @@ def _make_step(session: Session, invoker: Invoker, data: bytes, index: int) -> S
     return Step(owner, call, (), {})
 
 
-async def _delete(session: Session, delete: BoundMethod, **arguments: Any) -> Any:
+async def _delete(session: Session, delete: BoundMethod, /, **arguments: Any) -> Any:
     """Runs a deletion on behalf of the session, rather than the current task. Normally, a task that deletes a
     primitive also gives up its own grants of that primitive. That would be wrong here, because one worker
     task serves calls from any part of the remote program."""
@@ -243,7 +243,7 @@ async def _delete(session: Session, delete: BoundMethod, **arguments: Any) -> An
         CALLER.reset(token)
 
 
-async def _complete_many(session: Session, complete: BoundMethod, tasks: list[int]) -> list[bool]:
+async def _complete_many(session: Session, complete: BoundMethod, /, tasks: list[int]) -> list[bool]:
     grants = [session.held(number) for number in tasks]
     if None in grants and (step := session.client.gathering.step) is not None:
         raise step.condition_error()
@@ -251,14 +251,14 @@ async def _complete_many(session: Session, complete: BoundMethod, tasks: list[in
     return [task is not None and next(completed) for task in grants]
 
 
-def _update_entry(session: Session, update: BoundMethod, **arguments: Any) -> Awaitable[Any]:
+def _update_entry(session: Session, update: BoundMethod, /, **arguments: Any) -> Awaitable[Any]:
     """An infinite time to live arrives as None, which an update in Python takes for no option at all."""
     if arguments.get("ttl", ABSENT) is None:
         arguments.setdefault("keep_lifetime", False)
     return update(**arguments)
 
 
-def _update_value(session: Session, update: BoundMethod, **arguments: Any) -> Awaitable[Any]:
+def _update_value(session: Session, update: BoundMethod, /, **arguments: Any) -> Awaitable[Any]:
     if arguments.get("ttl", ABSENT) is None:
         raise ValueError(
             "an update cannot end a value's expiry: leave the infinite time to live out, or use a "
@@ -271,7 +271,7 @@ def _lease_key(lease: Any) -> tuple[str, str, int]:
     return lease._ref.namespace, lease._ref.name, lease.token
 
 
-async def _grant(session: Session, grant: BoundMethod, ttl: float | None = None) -> int:
+async def _grant(session: Session, grant: BoundMethod, /, ttl: float | None = None) -> int:
     if ttl is None:
         session.check_may_hold()
     lease = await grant(ttl)
@@ -280,13 +280,13 @@ async def _grant(session: Session, grant: BoundMethod, ttl: float | None = None)
     return int(lease.token)
 
 
-async def _revoke(session: Session, revoke: Any) -> Any:
+async def _revoke(session: Session, revoke: Any, /) -> Any:
     was_there = await revoke()
     session.kv_leases.pop(_lease_key(revoke.__self__), None)
     return was_there
 
 
-async def _retain(_: Session, retain: BoundMethod, **limits: Any) -> Any:
+async def _retain(_: Session, retain: BoundMethod, /, **limits: Any) -> Any:
     # An absent field keeps its limit, so 0 stands for Python's None.
     return await retain(**{name: limit or None for name, limit in limits.items()})
 
@@ -305,7 +305,7 @@ _ADAPTERS: Final[dict[str, BoundMethod]] = {
     "Kv.grant": _grant,
     "Log.retain": _retain,
     "KvLease.revoke": _revoke,
-    "Membership.acknowledge": lambda _, call, message, **more: call(Message(message, None), **more),
-    "Machine.call": lambda _, call, command, arguments: call(command, *arguments),
-    "Machine.ask": lambda _, call, query, arguments, **more: call(query, *arguments, **more),
+    "Membership.acknowledge": lambda _, call, /, message, **more: call(Message(message, None), **more),
+    "Machine.call": lambda _, call, /, command, arguments: call(command, *arguments),
+    "Machine.ask": lambda _, call, /, query, arguments, **more: call(query, *arguments, **more),
 }
