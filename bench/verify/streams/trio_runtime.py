@@ -20,10 +20,10 @@ class TrioRuntime:
     process, because they share its monotonic clock. If ``has_limits`` is false, timeouts are ignored."""
 
     has_blocks = True
-    is_upgrading = False
 
-    def __init__(self, random: Random, *, has_limits: bool = True) -> None:
+    def __init__(self, random: Random, *, has_limits: bool = True, is_upgrading: bool = False) -> None:
         self.random: Final = random
+        self.is_upgrading = is_upgrading
         self._has_limits: Final = has_limits
 
     def now_ms(self) -> int:

@@ -29,6 +29,7 @@ from quorate.bench.verify.checker.kinds import KIND_BY_TYPE
 from quorate.bench.verify.processes.client import CALLERS, RECORDED, Load
 from quorate.bench.verify.workloads.bank import PINNED, BankWorkload
 from quorate.ops.integrations.clients import shared_client
+from quorate.primitives.levels import LEVEL
 from tests.helpers.devprocess import environment, kill_and_wait
 from tests.helpers.waiting import GUARD_S
 from tests.languages.histories.callers import Caller, Episode
@@ -144,7 +145,13 @@ class Python(Rounds):
                 for _ in range(CALLERS)
             ]
             load = Load(
-                clients, folder, names, self.random.getrandbits(32), pause=self.PAUSE_S, has_limits=True
+                clients,
+                folder,
+                names,
+                self.random.getrandbits(32),
+                pause=self.PAUSE_S,
+                has_limits=True,
+                is_upgrading=(await clients[0].status())["level"] < LEVEL,
             )
             stack.callback(load.close)
             self._counts.append(load.counts)
