@@ -19,6 +19,8 @@ from quorate.bench import cancellations
 from quorate.bench.cancellations import CancellationRun, Tally
 from quorate.bench.verify.workloads.histories import HistoryViolation
 from quorate.primitives.host.requests import OPERATIONS
+from quorate.primitives.levels import LEVEL
+from quorate.primitives.types.queue.machine import Op as QueueOp
 from quorate.primitives.wire.records import Kind, Type, decode_command
 from quorate.router.client.openers import Openers
 from tests.helpers.local_group import Group
@@ -33,6 +35,7 @@ class RepeatingGroup(Group):
 
     def __init__(self, dice: Random) -> None:
         super().__init__(flush_every=5)
+        self.entry_level = LEVEL
         self.operations: set[tuple[int, int]] = set()
         """Type and number of each that clients asked for."""
         self._dice = dice
@@ -96,6 +99,7 @@ async def test_cancelled_calls_leave_the_primitives_as_if_never_called(autojump_
         for op, operation in operations.commands.items()
         if operation.deferred
     }
+    waiting.remove((Type.QUEUE, QueueOp.TAKE))  # Only the previous level uses it. AWAIT shares its code.
     assert waiting <= group.operations, (
         "an operation that waits is not in bench/verify/cancellations/calls.py"
     )
