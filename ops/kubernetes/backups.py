@@ -58,7 +58,7 @@ async def reconcile_backup(api: Api, clusters: ClusterReconciler, resource: Obje
 
 
 async def _delete_cron_job(api: Api, resource: Object, path: str) -> None:
-    """Deletes the CronJob that is left from the resource's schedule. It would go on deleting old backups."""
+    """Deletes the CronJob that is left from the resource's schedule. It would keep deleting old backups."""
     cron_job = await api.find(path)
     if cron_job is not None and belongs_to(cron_job, resource):
         await api.delete(path, cron_job["metadata"]["resourceVersion"])
