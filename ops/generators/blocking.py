@@ -388,9 +388,9 @@ _DOC_REPLACEMENTS: Final = (
 _TASK_REPLACEMENT_COUNT: Final = 2
 """The number of entries at the end of ``_DOC_REPLACEMENTS`` that turn "task" (as in an asyncio task) into
 "thread"."""
-_WORK_QUEUE_MODULE: Final = "quorate.primitives.types.work_queue.handle"
-"""The module of the work queue's handle. In its docstrings, "task" means a queued job, so the generator must
-not change that word to "thread"."""
+_WORK_QUEUE_MODULES: Final = "quorate.primitives.types.work_queue.handle"
+"""The prefix of the work queue's client modules. In their docstrings, "task" means a queued job, so the
+generator must not change that word to "thread"."""
 
 
 def _translate_docstring(text: str, indent: int, module: Module) -> str:
@@ -398,11 +398,11 @@ def _translate_docstring(text: str, indent: int, module: Module) -> str:
     indented source."""
     for pattern, replacement in (
         _DOC_REPLACEMENTS[:-_TASK_REPLACEMENT_COUNT]
-        if module.name == _WORK_QUEUE_MODULE
+        if module.name.startswith(_WORK_QUEUE_MODULES)
         else _DOC_REPLACEMENTS
     ):
         text = re.sub(pattern.replace(" ", r"\s+"), replacement, text)
-    if module.name == _WORK_QUEUE_MODULE:
+    if module.name.startswith(_WORK_QUEUE_MODULES):
         text = text.replace("``grant.lost``", "``task.lost``")
     text = textwrap.indent(f'"""{_rewrap(text, WIDTH - indent)}', " " * indent)
     end = '"""' if "\n" not in text and len(text) + 3 <= WIDTH else f'\n{" " * indent}"""'
