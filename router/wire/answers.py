@@ -290,6 +290,10 @@ class WorkQueueStats(TypedDict):
     completed: int
     oldest_s: float | None
     """How long the oldest ready task has waited; None if its row does not record that time."""
+    blocked: NotRequired[int]
+    """Absent if no task is blocked."""
+    paused: NotRequired[bool]
+    """Absent unless the queue is paused."""
 
 
 class ConsumerStats(TypedDict):

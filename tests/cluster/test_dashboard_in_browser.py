@@ -155,6 +155,46 @@ def test_the_page_of_queues_leads_to_a_stuck_task_and_to_dead_letters(
             assert window.errors() == []
 
 
+def test_the_page_of_a_queue_shows_its_busiest_lanes_as_text_and_whether_it_is_paused(
+    window: Browser, cluster: Cluster, tmp_path: Path
+) -> None:
+    is_paused = "return document.querySelector('main .state.warning')?.textContent === 'paused'"
+    with quorate.blocking.connect(cluster.url(), namespace="shop") as worker:
+        jobs = worker.work_queue("webhooks")
+        jobs.set_lane_limits(running=2)
+        jobs.set_lane_limits("acme", running=100, rate=50)
+        jobs.submit_many(["secret"] * 1200, lane="acme")
+        jobs.submit_many(["secret"] * 30, lane=EVIL, sequence="secret")
+        jobs.submit_many(["secret"] * 4, lane="__proto__", delay=3600)
+        with jobs.take():
+            jobs.pause()
+            window.show(1280)
+            window.open(f"http://127.0.0.1:{cluster.port + 5}/#/queues")
+            window.errors()  # Those of the test before.
+            window.wait(is_paused)
+            window.run("document.querySelector('tbody a').click()")
+            window.wait_for("Busiest lanes")
+            rows = window.run(
+                "return [...document.querySelector('tbody').rows]"
+                ".map((row) => [...row.cells].map((cell) => cell.textContent))"
+            )
+            assert rows == [
+                ["acme", "1,199", "1", "0", "0", "100 at once", "50 in 1.0 s"],
+                [EVIL.replace("\u202e", "\\u202e"), "1", "0", "29", "0", "2 at once", "\u2013"],
+                ["__proto__", "0", "0", "0", "4", "2 at once", "\u2013"],
+            ]
+            assert window.run(is_paused)
+            assert "secret" not in window.text() and window.run("return document.images.length") == 0
+            window.picture(tmp_path / "lanes.png")
+            for width in (320, 390):
+                window.show(width, dark=True)
+                assert window.run("return document.documentElement.scrollWidth") <= width
+            window.picture(tmp_path / "narrow.png", whole=False)
+            jobs.resume()
+            window.wait("return !document.querySelector('main').innerText.includes('paused')")
+            assert window.errors() == []
+
+
 def test_a_standby_of_an_election_gets_no_badge(window: Browser, cluster: Cluster) -> None:
     async def lead(client: quorate.Client) -> None:
         async with client.election("leader").campaign():

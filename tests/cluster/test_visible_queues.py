@@ -9,6 +9,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 import quorate
 from quorate.shards.engine.admin import queues
+from quorate.shards.frontends.monitoring.dashboard.questions import LANES_MAX
 from quorate.shards.frontends.monitoring.queue_survey import MEASURED_MAX
 from tests.helpers.dashboard_page import Page
 from tests.helpers.devprocess import free_port
@@ -127,6 +128,25 @@ async def test_the_dashboard_has_workers_and_errors_but_no_value_and_no_whole_se
         text = json.dumps([found, await page.answer("/api/queues")])
         assert "secret" not in text and client.session.id not in text
         assert await page.answer("/api/queue?namespace=shop&name=other") == {"found": False}
+
+
+async def test_the_dashboard_has_the_busiest_lanes_and_metrics_have_no_lane(tmp_path):
+    async with serve(tmp_path) as (page, client):
+        jobs = client.work_queue("jobs")
+        for count in range(1, LANES_MAX + 3):
+            await jobs.submit_many(["secret"] * count, lane=f"tenant {count}")
+        await jobs.submit_many(["secret"] * 3, sequence="secret")
+        await jobs.pause()
+        found = await page.answer("/api/queue?namespace=shop&name=jobs")
+        assert [(lane["name"], lane["ready"]) for lane in found["lanes"]] == [
+            (f"tenant {count}", count) for count in range(LANES_MAX + 2, 2, -1)
+        ]
+        assert (found["figures"]["paused"], found["figures"]["blocked"]) == (True, 2)
+        assert "secret" not in json.dumps(found)
+        samples = await scrape_until(
+            page, lambda found: found.get(("work_queue_tasks", "shop", "jobs", "blocked")) == 2
+        )
+        assert "tenant" not in str(samples)
 
 
 @pytest.mark.slow

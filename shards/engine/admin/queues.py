@@ -15,7 +15,7 @@ from quorate.primitives.types.log import machine as logs
 from quorate.primitives.types.queue import machine as queues
 from quorate.primitives.types.work_queue import machine_tasks as tasks
 from quorate.primitives.types.work_queue.machine import WorkQueueMachine
-from quorate.router.wire.answers import QueuePage, RunningPage, RunningTask
+from quorate.router.wire.answers import QueuePage, RunningPage, RunningTask, WorkQueueStats
 from quorate.shards.replica.group.group_driver import GroupDriver
 
 NAMES_MAX: Final = 1000
@@ -42,20 +42,23 @@ def list_queues(driver: GroupDriver, now_ms: int, start: bytes) -> QueuePage:
             state = tasks.state_of(view)
             since_ms = tasks.find_oldest_ready_ms(view, state)
             age_s = _measure_age_s(inspection, target, time_ms, since_ms) if state.ready else 0.0
-            page["work_queues"].append(
-                {
-                    "namespace": namespace,
-                    "name": name,
-                    "ready": state.ready,
-                    "delayed": state.delayed,
-                    "assigned": state.assigned,
-                    "dead": state.dead,
-                    "waiting": state.waiting,
-                    "submitted": tasks.count_submitted(view, state),
-                    "completed": state.completed,
-                    "oldest_s": age_s,
-                }
-            )
+            stats: WorkQueueStats = {
+                "namespace": namespace,
+                "name": name,
+                "ready": state.ready,
+                "delayed": state.delayed,
+                "assigned": state.assigned,
+                "dead": state.dead,
+                "waiting": state.waiting,
+                "submitted": tasks.count_submitted(view, state),
+                "completed": state.completed,
+                "oldest_s": age_s,
+            }
+            if state.blocked:
+                stats["blocked"] = state.blocked
+            if state.paused:
+                stats["paused"] = True
+            page["work_queues"].append(stats)
         elif type_ == queues.QueueMachine.TYPE:
             page["queues"].append({"namespace": namespace, "name": name, "size": queues.count_elements(view)})
         else:

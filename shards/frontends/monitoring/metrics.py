@@ -21,7 +21,6 @@ from prometheus_client.metrics_core import Metric
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.requests import NAMES
-from quorate.primitives.types.work_queue.handle import STATES
 from quorate.primitives.types.work_queue.machine_tasks import AGES_SAMPLED
 from quorate.primitives.version import VERSION
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
@@ -260,8 +259,9 @@ def _list_queue_stats(measurement: Measurement) -> Sequence[Mapping[str, Any]]:
 def _list_tasks(measurement: Measurement) -> Iterator[Sample]:
     for queue in _list_queue_stats(measurement):
         labels = _queue_label_values(queue)
-        for state in STATES:
-            yield (*labels, state), queue[state]
+        for state in ("ready", "delayed", "blocked", "assigned", "dead"):
+            if state in queue:
+                yield (*labels, state), queue[state]
 
 
 def _make_queue_reader(field: str) -> Callable[[Measurement], Reading]:
@@ -392,8 +392,9 @@ FAMILIES: Final[tuple[Family[Measurement], ...]] = (
         "Tasks of a work queue, by their state.",
         _list_tasks,
         (*_QUEUE_LABELS, "state"),
-        notes="The states are `ready`, `delayed`, `assigned` to a worker, and `dead`. Scale workers by "
-        "`ready` and `assigned`, and alert when `dead` rises.",
+        notes="The states are `ready`, `delayed`, `assigned` to a worker, and `dead`. The state `blocked` "
+        "appears only while tasks wait behind others of their sequence or key. Scale workers by `ready` and "
+        "`assigned`, and alert when `dead` rises.",
     ),
     Family(
         "work_queue_oldest_ready_seconds",
@@ -409,7 +410,7 @@ FAMILIES: Final[tuple[Family[Measurement], ...]] = (
         "Workers that wait for a task.",
         _make_queue_reader("waiting"),
         _QUEUE_LABELS,
-        notes="If tasks are ready too, the queue's limits hold them back.",
+        notes="If tasks are ready too, the queue is paused, or limits hold them back.",
     ),
     Family(
         "work_queue_submitted_total",

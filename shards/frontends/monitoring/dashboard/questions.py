@@ -38,6 +38,7 @@ from quorate.shards.frontends.monitoring.sessions import GROUPS_AT_ONCE, Session
 
 NAMES_MAX: Final = 200
 DEAD_LETTERS_MAX: Final = 100
+LANES_MAX: Final = 10
 SESSIONS_MAX: Final = 500
 PARTITIONS_ASKED_MAX: Final = 64
 _DIGITS_MAX: Final = 18
@@ -140,8 +141,8 @@ class Questions:
         }
 
     async def queue(self, arguments: Mapping[str, object]) -> object:
-        """Returns the counts, running tasks and dead letters of the work queue given by the arguments
-        ``namespace`` and ``name``. Task values are left out."""
+        """Returns the counts, busiest lanes, running tasks and dead letters of the work queue given by the
+        arguments ``namespace`` and ``name``. Task values are left out."""
         client, answer = await self._client(), await self._describe(arguments)
         if answer is None or answer["type"] != WorkQueue.NAME:
             return {"found": False}
@@ -161,6 +162,10 @@ class Questions:
             "found": bool(figures),
             "figures": figures[0] if figures else None,
             "limits": asdict(await queue.limits()),
+            "lanes": [
+                {**asdict(lane), "limits": asdict(await queue.lane_limits(lane.name))}
+                for lane in await queue.busiest_lanes(LANES_MAX)
+            ],
             "running": running,
             "dead": dead,
             "clients": await fetch_session_clients(client, self._ids, {task["session"] for task in running}),

@@ -1,4 +1,4 @@
-// Work queues with their running tasks and dead letters, plain queues, and the consumers of logs.
+// Work queues with their lanes, running tasks and dead letters, plain queues, and the consumers of logs.
 
 import { h } from "./dom.js";
 import { clientOf, learn, who } from "./names.js";
@@ -25,10 +25,20 @@ const NAMED = [
   ["Name", (one) => h("bdi", {}, text.name(one.name)), { grow: true, sort: (one) => one.name }],
   ["Namespace", (one) => h("bdi", {}, text.name(one.namespace || "default")), { low: 1, sort: (one) => one.namespace }],
 ];
+const paused = () => state("warning", "paused");
+const atOnce = (limits) => (limits.running ? `${text.count(limits.running)} at once` : paused());
+const pace = (limits) => `${text.count(limits.rate)} in ${text.duration(1000 * limits.per)}`;
 const WORK_QUEUES = [
-  ...NAMED, counted("Ready", "ready"), ["Oldest ready", oldest, { number: true, sort: (one) => one.oldest_s }],
+  ...NAMED, counted("Ready", "ready"),
+  ["Oldest ready", (one) => (one.paused ? paused() : oldest(one)), { number: true, sort: (one) => one.oldest_s }],
   counted("Running", "assigned"), counted("Delayed", "delayed", 2),
   ["Dead", deadCount, { number: true, sort: (one) => one.dead }], counted("Idle workers", "waiting", 2),
+];
+const LANES = [
+  ["Lane", (lane) => h("bdi", {}, text.name(lane.name)), { grow: true }],
+  counted("Ready", "ready"), counted("Running", "assigned"), counted("Blocked", "blocked"), counted("Delayed", "delayed", 2),
+  ["Limit", ({ limits }) => (limits.running === null ? text.NONE : atOnce(limits)), { number: true, low: 2 }],
+  ["Rate limit", ({ limits }) => (limits.rate === null ? text.NONE : pace(limits)), { number: true, low: 2 }],
 ];
 
 export function queuesPage(redraw) {
@@ -74,17 +84,21 @@ export function queuePage([namespace, name = ""], redraw) {
   const details = open.refresh(redraw).answer;
   if (details === null) return [heading, open.error ? problem(open.error) : empty("Asking the group …")];
   if (!details.found) return [heading, empty("There is no work queue of this name.", "It may have been deleted, or be in another namespace.")];
-  const { figures, limits, running, dead } = details;
+  const { figures, limits, lanes, running, dead } = details;
   const id = ["Task", (task) => String(task.id)];
   return [
     heading, open.error ? problem(open.error) : null,
     card("Tasks", {}, facts([
+      figures.paused ? ["State", paused()] : null,
       ["Namespace", text.name(namespace || "default")], ["Ready", text.count(figures.ready)], ["Oldest ready", oldest(figures)],
-      ["Running", text.count(figures.assigned)], ["Delayed", text.count(figures.delayed)], ["Dead", deadCount(figures)],
+      ["Running", text.count(figures.assigned)], ["Delayed", text.count(figures.delayed)],
+      figures.blocked ? ["Blocked", text.count(figures.blocked)] : null, ["Dead", deadCount(figures)],
       ["Idle workers", text.count(figures.waiting)], ["Completed", `${text.count(figures.completed)} of ${text.count(figures.submitted)}`],
-      limits.running === null ? null : ["Limit", limits.running ? `${text.count(limits.running)} at once` : state("warning", "paused")],
-      limits.rate === null ? null : ["Rate limit", `${text.count(limits.rate)} in ${text.duration(1000 * limits.per)}`],
+      limits.running === null ? null : ["Limit", atOnce(limits)],
+      limits.rate === null ? null : ["Rate limit", pace(limits)],
     ])),
+    lanes.length ? card("Busiest lanes", { key: "lanes", note: "the most tasks first" },
+      table(LANES, lanes, { key: (lane) => lane.name, caption: "Busiest lanes" })) : null,
     card("Running tasks", { note: running.length < figures.assigned ? `the ${running.length} longest` : "the longest first" },
       running.length === 0 ? empty("No worker has a task.", figures.ready && !figures.waiting ? "No worker asks for one, either: check that the workers run." : null)
         : table([
