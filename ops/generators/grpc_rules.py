@@ -15,6 +15,7 @@ OMITTED_METHODS: Final = {
     "Election.campaign": "it is `stand` with a block",
     "Election.resign": "handles have no state here: a term resigns",
     "WorkQueue.work": "it is a loop of `take`",
+    "WorkQueue.serve": "it takes a function, so each client has its own",
     "Membership.messages": "it is a loop of `receive`",
     "KvLease.release": "it is `revoke`",
     "remaining": "the program judges that by its own clock",
@@ -40,6 +41,7 @@ PYTHON_ONLY_ARGUMENTS: Final = frozenset(
         "take.retry_max",
         "try_take.retry_max",
         "take_many.retry_max",
+        "complete_many.results",
         "__init__.auto_upgrade",
         "__init__.type",
         "__init__.message_type",
@@ -158,13 +160,13 @@ something. The barrier's other parties may already have counted the first attemp
 PROBE_METHOD: Final = "reach"
 """The method that checks connectivity. It only reads. If no session can be opened, it fails instead of
 waiting."""
-READ_ONLY_METHODS: Final = (PROBE_METHOD, "exists", "position", "wait_for", "wait_for_change")
+READ_ONLY_METHODS: Final = (PROBE_METHOD, "exists", "position", "wait_for", "wait_for_change", "result")
 """Read-only methods that have no ``read`` argument to mark them as such. Clients may resend them."""
 LINEARIZABLE: Final = ("Map.check", "SortedMap.check", "Value.check")
 """Methods that read like ``get``, but offer no choice of the consistency level."""
 REPEATABLE_WAITS: Final = ("Latch.wait",)
 """Methods that block in the cluster, as ``acquire`` does, but change nothing. Clients may resend them."""
-WAITING_METHODS: Final = ("wait_for", "wait_for_change", "send_all")
+WAITING_METHODS: Final = ("wait_for", "wait_for_change", "send_all", "result")
 """Methods that block until another call has taken effect, and acquire nothing. A client must not make its
 later calls wait for these methods to finish."""
 COMPARED_BY_BYTES: Final = ("Multimap",)
@@ -258,6 +260,17 @@ DOC_OVERRIDES: Final = {
         "and their age. A limit that the call does not name stays as it is, and 0 removes one. The oldest "
         "entries are removed when any limit is exceeded. Size and age may be exceeded by 3 % for a while, "
         "and the size limit never removes the newest entry."
+    ),
+    "WorkQueue.set_limits": (
+        "Limits how many tasks all workers together get from now on. A limit that the call does not name "
+        "stays as it is, and -1 removes one.\n\n`rate` tasks start in `per`, at even intervals. After an "
+        "idle time, `burst` tasks may start together. Workers have at most `running` tasks at once. Setting "
+        "the same rate again does not reset the rate limiter."
+    ),
+    "WorkQueue.result": (
+        "Waits until a task that was submitted with `keep_result` is completed, and returns its result. "
+        "Fails with TaskFailed if the task is a dead letter, has expired or was removed. Fails with NotFound "
+        "at once if the id is unknown, if the task has no `keep_result`, or if that time is over."
     ),
     "ReadLock": "The side of a read-write lock that many readers hold together.",
     "WriteLock": "The side of a read-write lock that one writer holds alone.",

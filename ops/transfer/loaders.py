@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from quorate.ops.transfer.lines import Fields, unquote_int
-from quorate.ops.transfer.readers import SESSION_TYPES
+from quorate.ops.transfer.readers import OUTCOME_NAMES, SESSION_TYPES
 from quorate.primitives import registry
 from quorate.primitives.host.requests import OPERATIONS
 from quorate.primitives.levels import LEVEL_MIN
@@ -63,6 +63,8 @@ class Entry(NamedTuple):
     lease: tuple[int, int] | None = None
     """The exported lease of the entry, as (id, time to live in ms). Only entries of a key space (kv or etcd)
     can have one."""
+    line: bytes = b""
+    """For a work queue's task, its sequence or its key. The tasks of one line are loaded in order."""
 
 
 @dataclass
@@ -135,10 +137,11 @@ def _add_state(plan: Plan, fields: Fields) -> None:
             plan.after.append(Write(log.Op.RETAIN, limits))
             if fields.has("next"):
                 plan.after.append(Write(log.Op.SKIP, [fields.take("next", int)]))
-        case "work_queue" if fields.has("rate") or fields.has("running"):
-            defaults = {"rate": 0, "per_ms": 1000, "burst": 1, "running": None}
-            limits = [fields.take(name, int, default) for name, default in defaults.items()]
-            plan.before.append(Write(work_queue.Op.SET_LIMITS, limits))
+        case "work_queue":
+            if fields.has("rate") or fields.has("running"):
+                plan.before.append(Write(work_queue.Op.SET_LIMITS, _take_limits(fields, None)))
+            if fields.take("paused", bool, False):
+                plan.before.append(Write(work_queue.Op.PAUSE, [True]))
         case "machine":
             plan.version = fields.take("version", int)
             if plan.version:
@@ -206,15 +209,41 @@ def _load_log(plan: Plan, fields: Fields) -> Entry:
     return Entry([Write(log.Op.LOAD, [index, len(value)], value)])
 
 
+def _take_limits(fields: Fields, unlimited: int | None) -> list[Any]:
+    defaults = {"rate": 0, "per_ms": 1000, "burst": 1, "running": unlimited}
+    return [fields.take(name, int, default) for name, default in defaults.items()]
+
+
+def _load_outcome(fields: Fields) -> Entry:
+    name = fields.take("outcome", str)
+    if name not in OUTCOME_NAMES:
+        raise ValueError(f'"outcome" is {name!r:.60}; expected one of {", ".join(OUTCOME_NAMES)}')
+    args = [fields.take("id", int), OUTCOME_NAMES.index(name), fields.take("ttl_ms", int)]
+    has_result = fields.has("value") or fields.has("value_cbor") or fields.has("value_unreadable")
+    result = fields.value() if has_result else b""
+    return Entry([Write(work_queue.Op.LOAD_OUTCOME, [*args, len(result)] if result else args, result)])
+
+
 def _load_work_queue(plan: Plan, fields: Fields) -> Entry:
+    if fields.has("lane_limits"):
+        return Entry(
+            [Write(work_queue.Op.LIMIT_LANE, [fields.data("lane_limits"), *_take_limits(fields, -1)])]
+        )
+    if fields.has("outcome"):
+        return _load_outcome(fields)
     args = [fields.take("id", int), fields.take("priority", int, 0), fields.take("attempts", int, 0)]
     if fields.take("dead", bool, False):
         args += [None, 0, fields.data("error")]
     else:
         args += [fields.take("delay_ms", int, 0), fields.take_ttl_ms(), b""]
-    if fields.has("key"):
-        args.append(fields.key())
-    return Entry([Write(work_queue.Op.LOAD, args, fields.value())])
+    key = fields.key() if fields.has("key") else b""
+    lane, sequence = (fields.data(name) if fields.has(name) else b"" for name in ("lane", "sequence"))
+    keep_ms = fields.take("keep_ms", int, 0)
+    if lane or sequence or keep_ms:
+        write = Write(work_queue.Op.LOAD_WITH, [*args, key, lane, sequence, keep_ms], fields.value())
+    else:
+        write = Write(work_queue.Op.LOAD, [*args, key] if key else args, fields.value())
+    return Entry([write], line=sequence or key)
 
 
 def _take_lease(fields: Fields) -> tuple[int, int] | None:

@@ -27,6 +27,7 @@ from quorate.primitives.types.set import machine as set_machine
 from quorate.primitives.types.tree import machine as tree_machine
 from quorate.primitives.types.value import machine as value_machine
 from quorate.primitives.types.work_queue import machine as workops
+from quorate.primitives.types.work_queue import machine_tasks as workrows
 from quorate.primitives.types.work_queue.machine import WorkQueueMachine
 from quorate.primitives.wire.records import U64, Open
 from quorate.shards.engine.jobs.deletions import Deletions
@@ -279,10 +280,11 @@ def _task_finished_by_a_former_worker(patch: Patch) -> None:
     finish = workops._finish
 
     def trusting(ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
-        task = workops.find(ctx, workops.state_of(ctx), args[0])
-        if op != workops.Op.COMPLETE or task is None or task.state != workops.TaskState.ASSIGNED:
+        task = workrows.find(ctx, workrows.state_of(ctx), args[0])
+        if op != workops.Op.COMPLETE or task is None or task.state != workrows.TaskState.ASSIGNED:
             return finish(ctx, op, args, body)
-        workops.tasks.put(ctx, args[0], task._replace(session=ctx.session, token=args[1]))
+        task.session, task.token = ctx.session, args[1]
+        workrows.put(ctx, args[0], task)
         return finish(ctx, op, args, body)
 
     swap(patch, workops, "_finish", trusting)

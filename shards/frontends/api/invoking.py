@@ -291,11 +291,19 @@ async def _retain(_: Session, retain: BoundMethod, /, **limits: Any) -> Any:
     return await retain(**{name: limit or None for name, limit in limits.items()})
 
 
+async def _set_limits(_: Session, set_limits: BoundMethod, **arguments: Any) -> Any:
+    # An absent field keeps its limit, and 0 is a valid ``running``. So -1 stands for Python's None.
+    removed = {name: None for name in ("rate", "running") if arguments.get(name) == -1}
+    return await set_limits(**arguments | removed)
+
+
 _ADAPTERS: Final[dict[str, BoundMethod]] = {
     "Client.transact": _transact,
     "delete": _delete,
     "delete_namespace": _delete,
     "WorkQueue.complete_many": _complete_many,
+    "WorkQueue.set_limits": _set_limits,
+    "WorkQueue.set_lane_limits": _set_limits,
     "Map.replace": _update_entry,
     "Map.compare_and_set": _update_entry,
     "SortedMap.replace": _update_entry,

@@ -19,6 +19,7 @@ import trio
 from quorate.primitives.errors import QuorateError
 from quorate.primitives.handles.holding import Held
 from quorate.primitives.handles.reference import Reference, Resolved
+from quorate.primitives.levels import LEVEL_OF_TASK_LANES
 from quorate.primitives.types.barrier.handle import Round
 from quorate.primitives.types.election.handle import Term
 from quorate.primitives.types.group.handle import Group, Membership
@@ -27,8 +28,9 @@ from quorate.primitives.types.lock.handle import Grant, HeldLocks
 from quorate.primitives.types.map.handle import KeyGrant
 from quorate.primitives.types.read_write_lock.handle import ReadGrant, WriteGrant
 from quorate.primitives.types.semaphore.handle import Permit
-from quorate.primitives.types.work_queue.handle import Task
-from quorate.primitives.types.work_queue.machine_tasks import TASK
+from quorate.primitives.types.work_queue.handle_failures import RetryPolicy
+from quorate.primitives.types.work_queue.handle_task import Task, listen_for_removals
+from quorate.primitives.types.work_queue.machine_tasks import DETAILS, TASK
 from quorate.primitives.wire.codec import encode_value
 from quorate.primitives.wire.ids import SLOTS, PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.limits import PARTITIONS_MAX
@@ -216,9 +218,13 @@ def _rebuild_part(client: Client, takeover: Takeover, ticket: _Ticket, part: _Pa
         return KeyGrant(client, ref, part.token, lease, part.key)
     if ticket.kind == "Task":
         until = math.inf if adopted.end_ms < 0 else adopted.end_ms / 1000
-        return Task(
-            client, ref, TASK.pack(part.id, part.token, 0, 0) + encode_value(None), lease, None, until
-        )
+        # The ticket does not say whether the task keeps its result. If it does not, the queue ignores one.
+        is_new = client._feature_level() >= LEVEL_OF_TASK_LANES
+        answer = TASK.pack(part.id, part.token, 0, 0) + DETAILS.pack(0, is_new, 0, 0) + encode_value(None)
+        task: Task[Any] = Task(client, ref, answer, lease, RetryPolicy(None, 0), until, is_detailed=True)
+        if is_new:
+            listen_for_removals([task])
+        return task
     if ticket.kind == "Membership":
         group: Group[Any, Any, Any] = Group(client, part.namespace, part.name)
         group._ref.resolve(resolved)

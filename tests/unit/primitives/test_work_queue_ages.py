@@ -55,7 +55,7 @@ def test_tasks_whose_rows_have_no_time_have_no_age_and_still_run():
     (worker,) = queue.sessions(1)
     queue.submit(b"assigned", b"ready")
     id, token, _, _ = queue.take(worker)
-    rewrite_rows(queue, (tasks._READY, tasks.HELD), 0)
+    rewrite_rows(queue, (tasks.READY, tasks.HELD), 0)
     assert find_oldest(queue) is None
     assert [(one.id, one.since_ms) for one in tasks.list_assigned(open_view(queue))] == [(id, None)]
     queue.submit(b"new")
@@ -76,7 +76,7 @@ def test_a_row_with_only_the_lost_attempts_counts_each_of_them():
 
     for _ in range(tasks.LOST_MAX - 1):  # These count as one, since no time passes.
         lose_worker()
-    rewrite_rows(queue, (tasks._LOST,), 8)
+    rewrite_rows(queue, (tasks.LOST,), 8)
     assert queue.counts() == (1, 0, 0, 0)
     lose_worker()
     assert queue.counts() == (0, 0, 0, 1)

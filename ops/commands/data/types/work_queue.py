@@ -12,11 +12,11 @@ $ quorate work-queue run greetings --retry-in 10ms -- false; echo "exit code $?"
 exit code 1
 $ quorate work-queue run greetings -- sh -c 'echo "$QUORATE_TASK, attempt $QUORATE_ATTEMPT"'
 bob, attempt 2
-$ quorate work-queue set-limits greetings --running 0
+$ quorate work-queue set-limits greetings --running 5
 $ quorate work-queue submit greetings cem dan --ttl 1h
 3
 $ quorate -w jsonl work-queue limits greetings
-{"name": "greetings", "rate": null, "per": 1.0, "burst": null, "running": 0}
+{"name": "greetings", "rate": null, "per": 1.0, "burst": null, "running": 5}
 $ quorate work-queue clear greetings --waiting-only
 2
 ```
@@ -33,11 +33,16 @@ failed, or too many workers were lost while they held the task. With `--errors`,
 `error` of a dead letter's last attempt.
 
 The table and JSON also name the `worker` of each assigned task, with its `host` and `session`, and the
-seconds since it took the task. To see these, you need the right `admin` for everything.
+seconds since it took the task. To see these, you need the right `admin` for everything. JSON has a task's
+`lane` and `sequence`, too.
 
 ## work-queue set-limits
 
 `--per` and `--burst` apply to `--rate`.
+
+## work-queue lanes
+
+The columns are `lane`, `ready`, `delayed`, `blocked` and `assigned`.
 
 ## work-queue watch
 
@@ -51,13 +56,13 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import asdict
 from functools import partial
-from typing import Any, Final, cast
+from typing import Annotated, Any, Final, cast
 
-from quorate.ops.cli.arguments import CommandLine, Flag, Positive, Seconds, ValueArgument, Whole
+from quorate.ops.cli.arguments import CommandLine, Flag, Positive, Seconds, ValueArgument, Whole, read_by
 from quorate.ops.cli.common import NAMING, Naming
 from quorate.ops.cli.exits import Failure, UsageError, notice
 from quorate.ops.cli.output import Answer, Column, Columns, Rows, answer_with, first
-from quorate.ops.cli.values import show
+from quorate.ops.cli.values import parse_whole, show
 from quorate.ops.commands.data.following import declare_watch
 from quorate.ops.commands.data.typed import Commands, Option, declare_size, usage_errors
 from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, Job, run_holding
@@ -98,6 +103,9 @@ async def submit(
     delay: Seconds = 0.0,
     ttl: Seconds | None = None,
     key: str | None = None,
+    lane: str | None = None,
+    sequence: str | None = None,
+    keep_result: Seconds | None = None,
 ) -> Answer:
     """Add tasks, and print the id of the first new task. The other tasks get the following ids.
 
@@ -112,14 +120,22 @@ async def submit(
     ttl
         Remove the tasks if they still wait for a worker after this time.
     key
-        If a ready, delayed or assigned task already has this key, add nothing, and print that task's id.
+        If a task with this key waits, add nothing, and print that task's id. If one runs, wait for it.
+    lane
+        Lanes take turns, so that one tenant cannot starve the others.
+    sequence
+        The tasks of a sequence run one at a time, in order.
+    keep_result
+        Keep each task's outcome for this time after its end, for `quorate work-queue result`.
     """
+    options: dict[str, Any] = {"priority": priority, "delay": delay, "ttl": ttl}
+    options |= {"lane": lane, "sequence": sequence, "keep_result": keep_result}
     if key is not None:
         if more:
             raise UsageError("--key belongs to one task: give one VALUE")
-        id = await queue.submit(value, priority=priority, delay=delay, ttl=ttl, key=key)
+        id = await queue.submit(value, key=key, **options)
         return answer_with(name=queue.name, id=id)
-    ids = await queue.submit_many([value, *more], priority=priority, delay=delay, ttl=ttl)
+    ids = await queue.submit_many([value, *more], **options)
     return Answer({"name": queue.name, "id": ids[0], "submitted": len(ids)}, str(ids[0]))
 
 
@@ -156,10 +172,10 @@ def run(
     Parameters
     ----------
     retry_in
-        Time until the task is tried again if COMMAND fails. Without this option, the delay doubles after the
-        tenth attempt, up to a minute.
+        Time until the task is tried again if COMMAND fails. Without this option, the delay doubles with each
+        failure, up to a minute.
     retry_max
-        Double the --retry-in time with each attempt, up to this limit.
+        Double the --retry-in time with each failure, up to this limit.
     session_timeout
         If this host fails, another worker gets the task after this long, plus the time to stop COMMAND.
     grace
@@ -211,7 +227,7 @@ async def configure(queue: WorkQueue, /, *, attempts: Whole) -> Answer:
 
 @commands.query
 async def stats(queue: WorkQueue) -> Answer:
-    """Print the number of tasks in each state, and the number of waiting workers."""
+    """Print the number of tasks in each state, the number of waiting workers, and whether it is paused."""
     return Answer({"name": queue.name, **asdict(await queue.stats())}, parts=True)
 
 
@@ -241,6 +257,7 @@ async def items(
         workers: dict[int, dict[str, Any]] | None = None
         async for task in first(tasks, limit):
             row = {name: getattr(task, name) for name in _DEAD_COLUMNS + error_column}
+            row |= {name: text for name in ("lane", "sequence") if (text := getattr(task, name))}
             if task.state == "assigned" and common.write != "simple":
                 workers = await _find_workers(queue) if workers is None else workers
                 row |= workers.get(task.id, {})
@@ -304,7 +321,7 @@ async def retry(queue: WorkQueue, id: Whole | None = None, /, *, all: Flag = Fal
 
 @commands.change
 async def remove(queue: WorkQueue, id: Whole, /) -> Answer | None:
-    """Remove a task in any state.
+    """Remove a task in any state. A worker that runs it is interrupted.
 
     Exit code 3: there is no such task.
     """
@@ -329,7 +346,7 @@ async def clear(queue: WorkQueue, /, *, waiting_only: Flag = False) -> Answer:
     Parameters
     ----------
     waiting_only
-        Remove only ready and delayed tasks, and print how many.
+        Remove only ready, delayed and blocked tasks, and print how many.
     """
     removed = await queue.clear(waiting_only=waiting_only)
     if removed is None:
@@ -337,17 +354,35 @@ async def clear(queue: WorkQueue, /, *, waiting_only: Flag = False) -> Answer:
     return answer_with(name=queue.name, removed=removed)
 
 
+_NO_LIMIT: Final = -1
+
+
+def _parse_limit(text: str, least: int) -> int:
+    if text == "none":
+        return _NO_LIMIT
+    if (count := parse_whole(text)) < least:
+        raise ValueError(f"{text}: expected a number from {least} up, or none")
+    return count
+
+
+_Rate = Annotated[int, read_by(partial(_parse_limit, least=1), "N|none")]
+_Running = Annotated[int, read_by(partial(_parse_limit, least=0), "N|none")]
+
+
 @commands.create
 async def set_limits(
     queue: WorkQueue,
     /,
     *,
-    rate: Positive | None = None,
+    rate: _Rate | None = None,
     per: Seconds = 1.0,
     burst: Positive | None = None,
-    running: Whole | None = None,
+    running: _Running | None = None,
+    each_lane: Flag = False,
+    lane: str | None = None,
 ) -> Answer:
-    """Limit the rate and concurrency of all workers together. A limit that you leave out is removed.
+    """Limit the rate and concurrency of all workers together. A limit that you leave out stays as it is, and
+    `none` removes one.
 
     Parameters
     ----------
@@ -358,16 +393,93 @@ async def set_limits(
     burst
         The maximum number of tasks that may start together after an idle period.
     running
-        Workers have at most this many tasks at once; 0 pauses the queue.
+        Workers have at most this many tasks at once.
+    each_lane
+        Limit each lane separately, instead of the whole queue.
+    lane
+        Set this lane's own limits, which replace those of --each-lane.
     """
-    await queue.set_limits(rate=rate, per=per, burst=burst, running=running)
-    return Answer({"name": queue.name, "rate": rate, "per": per, "burst": burst, "running": running})
+    named = {name: limit for name, limit in {"rate": rate, "running": running}.items() if limit is not None}
+    if not named:
+        raise UsageError("name a limit; to remove both, pass --rate none --running none")
+    changes: dict[str, Any] = {name: None if limit == _NO_LIMIT else limit for name, limit in named.items()}
+    setter = partial(queue.set_lane_limits, lane) if _is_of_lanes(each_lane, lane) else queue.set_limits
+    await setter(per=per, burst=burst, **changes)
+    return Answer(
+        {"name": queue.name, **changes, **({"per": per, "burst": burst} if changes.get("rate") else {})}
+    )
+
+
+def _is_of_lanes(each_lane: bool, lane: str | None) -> bool:
+    if each_lane and lane is not None:
+        raise UsageError("give either --each-lane or --lane")
+    return each_lane or lane is not None
 
 
 @commands.query
-async def limits(queue: WorkQueue) -> Answer:
-    """Print the limits on the rate of tasks, and on how many run at once."""
-    return Answer({"name": queue.name, **asdict(await queue.limits())}, parts=True)
+async def limits(queue: WorkQueue, /, *, each_lane: Flag = False, lane: str | None = None) -> Answer:
+    """Print the limits on the rate of tasks, and on how many run at once.
+
+    Parameters
+    ----------
+    each_lane
+        Print the limits of each lane that has none of its own.
+    lane
+        Print the limits that apply to this lane.
+    """
+    found = await (queue.lane_limits(lane) if _is_of_lanes(each_lane, lane) else queue.limits())
+    return Answer({"name": queue.name, **asdict(found)}, parts=True)
+
+
+@commands.query
+async def lanes(queue: WorkQueue, /, *, limit: Positive = 10) -> Rows:
+    """List the lanes that have the most tasks."""
+    columns = ("ready", "delayed", "blocked", "assigned")
+
+    async def list_rows() -> AsyncIterator[dict[str, Any]]:
+        for lane in await queue.busiest_lanes(limit):
+            yield {"lane": lane.name} | {name: getattr(lane, name) for name in columns}
+
+    return Rows(("lane", *columns), list_rows())
+
+
+@commands.change
+async def pause(queue: WorkQueue) -> Answer | None:
+    """Give workers no further task until `resume`.
+
+    Exit code 3: there is no such queue.
+    """
+    if not await _queue_exists(queue):
+        return None
+    await queue.pause()
+    return Answer({"name": queue.name, "paused": True})
+
+
+@commands.change
+async def resume(queue: WorkQueue) -> Answer | None:
+    """End a pause.
+
+    Exit code 3: there is no such queue.
+    """
+    if not await _queue_exists(queue):
+        return None
+    await queue.resume()
+    return Answer({"name": queue.name, "paused": False})
+
+
+@commands.wait
+async def result(queue: WorkQueue, id: Whole, /) -> Answer | None:
+    """Wait for a task that was submitted with --keep-result, and print its result.
+
+    Without --timeout, it waits indefinitely. Exit code 1: the task is a dead letter, has expired or was
+    removed. Exit code 3: the queue keeps no outcome of this task.
+    """
+    try:
+        value = await queue.result(id)
+    except KeyError as error:
+        notice(error.args[0])
+        return None
+    return answer_with(name=queue.name, id=id, value=value)
 
 
 declare_size(commands, "tasks")
