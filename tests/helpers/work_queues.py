@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from quorate.primitives.errors import Code
+from quorate.primitives.levels import LEVEL
 from quorate.primitives.types.work_queue.handle import WorkQueue
 from quorate.primitives.types.work_queue.machine import INFO, STATS, Op, QueryOp, WorkQueueMachine
 from quorate.primitives.types.work_queue.machine_tasks import TASK
@@ -15,9 +16,10 @@ from tests.helpers.local_port import LocalPort
 class OneWorkQueue(OnePrimitive):
     """A work queue in a group, spoken to in bytes."""
 
-    def __init__(self, attempts: int | None = None) -> None:
+    def __init__(self, attempts: int | None = None, level: int = LEVEL) -> None:
         config = None if attempts is None else attempts.to_bytes(8, "big")
         super().__init__("w", WorkQueueMachine.TYPE, kept=(Op.TAKE, Op.TAKE_MANY), config=config)
+        self.group.entry_level = level
 
     def submit(self, *values: bytes, priority: int = 0, delay_ms: int = 0) -> int:
         args = [priority, delay_ms, *map(len, values)]
@@ -58,8 +60,9 @@ def opened(answer: Answer) -> tuple[int, int, int, bytes]:
 class Pair:
     """Two clients of one work queue."""
 
-    def __init__(self) -> None:
+    def __init__(self, level: int = LEVEL) -> None:
         self.group = Group()
+        self.group.entry_level = level
         self.near = LocalPort(self.group)
         self.far = LocalPort(self.group)
         self.queue = WorkQueue(self.near, "", "w")
@@ -68,3 +71,23 @@ class Pair:
     def pass_time(self, seconds: float) -> None:
         self.group.now_ms += round(seconds * 1000) + 1
         self.group.settle()
+
+    def new_worker(self) -> tuple[LocalPort, WorkQueue]:
+        """Another client of the queue."""
+        port = LocalPort(self.group)
+        return port, WorkQueue(port, "", "w")
+
+    def list_tables(self) -> set[int]:
+        """The numbers of the queue's tables that have rows, besides that of its state."""
+        primitive = (self.queue._ref.last or self.other._ref.last).primitive
+        view = self.group.applier.inspection.open_view((primitive.slot, primitive, 0))
+        return {table for table in range(1, 32) if next(view.view(table).scan(), None)}
+
+
+async def drain(queue: WorkQueue) -> list:
+    """Completes tasks one by one while there are any, and returns their values."""
+    values = []
+    while task := await queue.try_take():
+        values.append(task.value)
+        assert await task.complete()
+    return values

@@ -279,8 +279,20 @@ class Task(Held, Generic[V]):
         else:
             args = [self.id, self.token, *extra_args]
             answer = await self._port.command(self._ref, op, args, carry_on=True)
-        self._record_ownership(answer)
+        if not self._record_ownership(answer):
+            self._let_go_after_step()
         return answer
+
+    def _let_go_after_step(self) -> None:
+        """Releases the task if a step has failed to finish it. The task may be removed, and the failed
+        transaction has undone the step that would have let it go."""
+
+        async def release() -> None:
+            with suppress(QuorateError):  # The session's end lets go, too.
+                await self._port.command(self._ref, Op.RELEASE, [self.id, self.token], carry_on=True)
+
+        if self._port.gathering.step is not None and self._is_detailed and self._port._has_event_loop():
+            Context().run(BackgroundTask(release).start)
 
     def _record_ownership(self, answer: Answer) -> bool:
         """Records from a command's answer whether this worker still had the task, and returns True if it

@@ -5,6 +5,7 @@ from random import Random
 import pytest
 
 from quorate.primitives.errors import Code
+from quorate.primitives.levels import LEVEL_MIN
 from quorate.primitives.types.work_queue import machine_tasks as tasks
 from quorate.primitives.types.work_queue.machine import Op
 from quorate.primitives.wire.codec import encode_key
@@ -25,8 +26,8 @@ def count_key_rows(queue):
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_submit_returns_the_unfinished_task_with_the_key_and_no_row_stays(seed):
-    queue, random = OneWorkQueue(), Random(seed)
+def test_before_an_upgrade_submit_returns_the_unfinished_task_with_the_key_and_no_row_stays(seed):
+    queue, random = OneWorkQueue(level=LEVEL_MIN), Random(seed)
     (worker,) = queue.sessions(1)
     owners, keys, dead, held, last = {}, {}, set(), {}, 0
 

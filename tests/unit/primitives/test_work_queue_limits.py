@@ -189,8 +189,8 @@ async def test_workers_together_have_no_more_tasks_than_may_run(pair: Pair) -> N
             [
                 tasks[0].complete,
                 lambda: pair.queue.complete_many([tasks[1]]),
-                lambda: pair.queue.remove(tasks[2].id),
-                pair.queue.set_limits,
+                lambda: tasks[2].fail(None),
+                lambda: pair.queue.set_limits(running=None),
             ]
         ):
             assert len(tasks) == 2 + count
@@ -276,6 +276,7 @@ def test_the_most_extreme_limits_let_the_first_task_start(limits: tuple[int, int
         ({"rate": 0.5}, "rate is an int"),
         ({"running": -1}, "running is 0 to"),
         ({"rate": 1, "per": 0}, "per is above 0"),
+        ({}, "names no limit"),
         ({"burst": 3}, "give rate"),
         ({"rate": 1, "burst": 0}, "burst is 1 to"),
         ({"rate": 1, "per": None}, "per is a number"),
