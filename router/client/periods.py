@@ -4,16 +4,18 @@ Periods are numbered, and a map stores the numbers of the claimed periods as ran
 period that its own clock shows. Storing only the latest period would be simpler, but then one program whose
 clock runs ahead could stop the job for all others.
 
-Each length of period has its own entry. While a deployment changes the length, periods of both lengths may
-start at the same time. Only the first claim of that time counts.
+Each schedule, a length and an offset, has its own entry. While a deployment changes the length, periods of
+both lengths may start at the same time. While it changes only the offset, both schedules have the same period
+at different times. In both cases only the first claim counts.
 """
 
 from __future__ import annotations
 
 import os
+import re
 import time
 from datetime import UTC, datetime, timedelta
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import anyio
 
@@ -49,18 +51,50 @@ def add_period(ranges: list[list[int]], number: int) -> list[list[int]]:
     return merged
 
 
+class Schedule(NamedTuple):
+    """The times of a job: period ``n`` starts at the Unix time ``n * period_ms + offset_ms``."""
+
+    period_ms: int
+    offset_ms: int
+
+    @property
+    def key(self) -> int | str:
+        """The key of the schedule's entry."""
+        return f"{self.period_ms}+{self.offset_ms}" if self.offset_ms else self.period_ms
+
+    def start_ms(self, number: int) -> int:
+        """Returns the Unix time at which period ``number`` starts."""
+        return number * self.period_ms + self.offset_ms
+
+    def find_same_period(self, other: Schedule, number: int) -> int | None:
+        """Returns this schedule's number for the period ``number`` of ``other``, or None if it has no such
+        period."""
+        if self.period_ms == other.period_ms:
+            return number
+        own_number, rest_ms = divmod(other.start_ms(number) - self.offset_ms, self.period_ms)
+        return None if rest_ms else own_number
+
+
+def _parse_key(key: object) -> Schedule | None:
+    """Returns the schedule whose entry has this key, or None if it is no such key."""
+    if type(key) is int and key > 0:
+        return Schedule(key, 0)
+    match = re.fullmatch(r"([1-9]\d*)\+(\d+)", key) if type(key) is str else None
+    return None if match is None else Schedule(int(match[1]), int(match[2]))
+
+
 class Periods(Items[datetime]):
     """An async iterator over the periods that this program claims."""
 
-    __slots__ = ("_claim_id", "_claims", "_last_error_type", "_last_period", "_period_ms")
+    __slots__ = ("_claim_id", "_claims", "_last_error_type", "_last_period", "_schedule")
 
     MAY_WAIT: Final = False
     """Tells blocking clients not to prefetch, which would claim a period in advance."""
 
-    def __init__(self, claims: Map[Any], period_ms: int) -> None:
+    def __init__(self, claims: Map[Any], schedule: Schedule) -> None:
         super().__init__()
         self._claims: Final = claims
-        self._period_ms: Final = period_ms
+        self._schedule: Final = schedule
         self._claim_id = os.urandom(8).hex()
         """A random id that is stored with the next claim. If a cancellation or an outage hides the claim's
         outcome, the iterator recognizes its claim by this id. Each claim gets a new id, because a clock that
@@ -71,8 +105,9 @@ class Periods(Items[datetime]):
 
     def _read_clock(self) -> tuple[int, float]:
         """Returns the current period's number, and the seconds until the next period."""
-        number, elapsed_ms = divmod(time.time() * 1000, self._period_ms)
-        return int(number), (self._period_ms - elapsed_ms) / 1000
+        period_ms, offset_ms = self._schedule
+        number, elapsed_ms = divmod(time.time() * 1000 - offset_ms, period_ms)
+        return int(number), (period_ms - elapsed_ms) / 1000
 
     async def _next(self) -> datetime:
         WAITERS.set(None)  # Exempt this wait from a blocking client's `call_timeout`.
@@ -84,7 +119,7 @@ class Periods(Items[datetime]):
             elif (is_own := await self._try_claim(number)) is not None and number != self._last_period:
                 self._last_period, self._claim_id = number, os.urandom(8).hex()
                 if is_own and self._read_clock()[0] == number:
-                    return _EPOCH + timedelta(milliseconds=number * self._period_ms)
+                    return _EPOCH + timedelta(milliseconds=self._schedule.start_ms(number))
 
     async def _try_claim(self, number: int) -> bool | None:
         """Tries to claim period ``number``. Returns whether this program got it, or None if the attempt must
@@ -103,7 +138,7 @@ class Periods(Items[datetime]):
         return is_own
 
     async def _claim(self, number: int) -> bool | None:
-        entry, claim = await self._claims.entry(self._period_ms), [number, self._claim_id]
+        entry, claim = await self._claims.entry(self._schedule.key), [number, self._claim_id]
         stored_claims = {"periods": [], "last": None} if entry is None else entry.value
         if self._is_claimed(stored_claims, number):
             return bool(stored_claims["last"] == claim)
@@ -112,8 +147,8 @@ class Periods(Items[datetime]):
         # with copies of the last range.
         value = {"periods": ranges + ranges[-1:] * (RANGES_MAX - len(ranges)), "last": claim}
         if entry is None:
-            return await self._claims.put_if_absent(self._period_ms, value) or None
-        return await self._claims.replace(self._period_ms, value, revision=entry.revision) or None
+            return await self._claims.put_if_absent(self._schedule.key, value) or None
+        return await self._claims.replace(self._schedule.key, value, revision=entry.revision) or None
 
     def _is_claimed(self, stored_claims: Any, number: int) -> bool:
         if not isinstance(stored_claims, dict) or stored_claims.keys() != {"periods", "last"}:
@@ -121,16 +156,19 @@ class Periods(Items[datetime]):
         return any(first <= number <= last for first, last in stored_claims["periods"])
 
     async def _is_first_claim(self, number: int) -> bool:
-        """Whether this program's claim of period ``number`` precedes all claims of the same start time with
-        other lengths. It runs after the claim, so the later of two claims always sees the earlier."""
-        start_ms = number * self._period_ms
-        async for length_ms in self._claims.keys():
-            if type(length_ms) is not int or length_ms in (0, self._period_ms) or start_ms % length_ms:
+        """Whether this program's claim of period ``number`` precedes all claims of the same period with
+        other schedules. It runs after the claim, so the later of two claims always sees the earlier."""
+        async for key in self._claims.keys():
+            schedule = _parse_key(key)
+            if schedule is None or schedule == self._schedule:
                 continue
-            rival, rival_number = await self._claims.entry(length_ms), start_ms // length_ms
+            rival_number = schedule.find_same_period(self._schedule, number)
+            if rival_number is None:
+                continue
+            rival = await self._claims.entry(key)
             if rival is not None and self._is_claimed(rival.value, rival_number):
                 # An entry's revision dates only its last claim. If the order is unknown, skip the period.
-                own = await self._claims.entry(self._period_ms)
+                own = await self._claims.entry(self._schedule.key)
                 if own is None or rival.value["last"][0] != rival_number or rival.revision < own.revision:
                     return False
         return True

@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from datetime import UTC, timedelta
+from datetime import UTC, datetime, timedelta
 from itertools import islice
 from random import Random
 from types import SimpleNamespace
@@ -97,6 +97,37 @@ async def test_a_job_whose_period_changes_gets_no_due_again(node, monkeypatch):
 
 
 @pytest.mark.interpreted
+async def test_a_period_starts_at_its_offset(node, monkeypatch):
+    monkeypatch.setattr(periods_module, "time", SimpleNamespace(time=lambda: now.timestamp()))
+    async with node.client() as client:
+        periods = client.every("at three", timedelta(days=1), offset=timedelta(hours=3))
+        now = datetime(2030, 5, 17, 2, 59, tzinfo=UTC)
+        assert await anext(periods) == datetime(2030, 5, 16, 3, tzinfo=UTC)
+        assert periods._read_clock()[1] == 60
+        now = datetime(2030, 5, 17, 3, tzinfo=UTC)
+        assert await anext(periods) == now
+
+
+@pytest.mark.interpreted
+async def test_a_job_whose_offset_changes_runs_once_a_day_and_gets_no_due_again(node, monkeypatch):
+    monkeypatch.setattr(periods_module, "time", SimpleNamespace(time=lambda: 3600 * hour + 7))
+    async with node.client() as client:
+        for hour, hours, offset, is_new in (
+            (24, 24, 0, True),
+            (27, 24, 3, False),  # The job has run on that day.
+            (51, 24, 3, True),
+            (51, 1, 0, False),
+            (52, 1, 0, True),
+            (53, 24, 5, False),
+            (72, 24, 0, True),
+            (99, 1, 0, True),
+            (99, 24, 3, False),
+        ):
+            periods = client.every("moved", 3600 * hours, offset=3600 * offset)
+            assert await offer(periods) == is_new, (hour, hours, offset)
+
+
+@pytest.mark.interpreted
 async def test_of_simultaneous_claims_with_different_periods_only_the_first_wins(node):
     async with node.client() as client:
         loops = [(client.every("race", 3600 * hours), 24 // hours) for hours in (2, 24, 1)]
@@ -134,6 +165,10 @@ def test_threads_get_periods_and_pass_timedeltas(node):
         for period, error in ((0, ValueError), (None, TypeError), ("1m", TypeError)):
             with pytest.raises(error, match="period is"):
                 client.every("wrong", period)
+        assert next(client.every("later", PERIOD, offset=PERIOD / 4)).microsecond % 100_000 == 25_000
+        for offset, error in ((-1, ValueError), (60, ValueError), (None, TypeError), ("03:00", TypeError)):
+            with pytest.raises(error, match="offset is"):
+                client.every("wrong", 60, offset=offset)
 
 
 def test_a_key_survives_an_export_and_works_in_the_shell(node, tmp_path):
