@@ -32,10 +32,15 @@ _TYPES: Final = {
     "value": "V",
     "position": "Position",
 }
-_BEFORE_RETURN: Final = """if h.isLost() { // A release just before the time limit would use no attempt.
+_BEFORE_RETURN: Final = """\
+// A release just before the time limit would use no attempt. But the queue waits for that of a removed task.
+if h.isLost() && !h.wasRevoked() {
 \treturn false, nil
 }
-h.noteReturn()"""
+h.noteReturn(options)"""
+_RELEASE_WITH_OPTIONS: Final = (
+    "func(ctx context.Context) (bool, error) { return h.ReleaseContext(ctx, options...) }"
+)
 _CURSORS: Final = {
     "Election.observe": "newStateCursor",
     "Log.tail": "newLogCursor",
@@ -411,10 +416,12 @@ class _Writer:
             forwarded = ", ".join(one.split()[0] + "..." * ("..." in one) for one in parameters)
             body = [f"return h.Step().{name}({forwarded}).{run}(ctx)"]
         if (service.target, method.name) == ("HeldTarget", "release"):
+            release = _RELEASE_WITH_OPTIONS if parameters else "h.ReleaseContext"
             yield (
                 "// Release is ReleaseContext that waits at most for the session's timeout.\n"
                 + _format_block(
-                    f"func {receiver} Release() {returns}", ["return h.briefly(h.ReleaseContext)"]
+                    f"func {receiver} Release({', '.join(parameters)}) {returns}",
+                    [f"return h.briefly({release})"],
                 )
             )
             name += "Context"

@@ -97,26 +97,39 @@ HANDWRITTEN_METHODS: Final = {
     ),
     "WorkQueue": """\
 /**
- * Takes one task after another, until an interrupt or an error ends that with an exception. It outlasts lost
- * sessions. A task is completed when the worker returns. If the worker throws, that is logged, and the task
- * is tried again after {@code retryIn}; an {@code Error} also ends this call. The options are those of
- * {@code take}.
+ * Passes each task to the worker, until an interrupt or an error ends that with an exception. It outlasts
+ * lost sessions. A task is completed when the worker returns. If the worker throws, that is logged, and the
+ * task is tried again after {@code retryIn}; an {@code Error} also ends this call. The pause doubles with
+ * each failure, up to a minute, and is cut by a random share of up to a quarter. A {@code retryIn} of a
+ * minute or more is exact. The worker may also end the task itself: to store a result, to choose the pause,
+ * or to retry later without using an attempt.
+ *
+ * <p>The options are {@link Option#concurrency} and those of {@code takeMany}. With {@code concurrency}, up
+ * to that many tasks run at once, each in a virtual thread that is interrupted if its task is lost or
+ * removed. One request takes tasks for all free slots, and one completes all that have finished meanwhile.
+ * An interrupt of the calling thread interrupts all workers. The call always waits for them before it ends.
+ *
+ * <p>Without {@code concurrency}, the calling thread runs one task after another. Do not interrupt it from a
+ * task's {@code onLost}: one late task would end this call. Check {@code isValid} instead.
  *
  * <p>The task of an interrupted worker returns to its queue, and uses no attempt. So a worker that
  * catches {@code InterruptedException} must restore the flag, or throw an exception with that cause.
- * Do not interrupt the worker from a task's {@code onLost}: one late task would end this call. Check
- * {@code isValid} instead.
  */
 public void work(Duration retryIn, Consumer<Task<V>> worker, Option... options) {
     work(retryIn, worker, new CompletableFuture<>(), options);
 }
 
 /**
- * Like the other {@code work}, but returns once {@code stop} has ended in any way. The worker first finishes
- * the task that it has.
+ * Like the other {@code work}, but returns once {@code stop} has ended in any way. The workers first finish
+ * the tasks that they have.
  */
 public void work(Duration retryIn, Consumer<Task<V>> worker, CompletionStage<?> stop, Option... options) {
-    new Working<>(() -> step().take(options), retryIn, worker).runUntil(stop);
+    new Working<>(this, retryIn, worker, options).runUntil(stop);
+}
+
+/** Like the other {@code result}, for a result whose class is not that of the tasks. */
+public <R> R result(long id, Class<R> type, Option... options) {
+    return new DistributedWorkQueue<R>(target, target.link().values.codec(type, false)).result(id, options);
 }
 """,
     "Task": """\
@@ -327,6 +340,8 @@ class _Writer:
 
     def argument_call(self, field: Field, splits: str = "", *, is_inherited: bool = False) -> str:
         codec = "Codec.NOTE" if field.name in rules.INFORMATIONAL_FIELDS else self.codec(field.type)
+        if field.name == "result":  # A task's result need not have the class of its value.
+            codec = "target.link().values.any"
         name, start = _java_name(field.name), f"{field.number}, {codec}"
         if field.since:
             return f'.optionSince({field.since}, {start}, "{name}")'
@@ -669,6 +684,7 @@ class _Writer:
                 "private Option(String name, Object value)", "this.name = name;\nthis.value = value;"
             ),
             factory("timeout", "Duration", "Gives the call up after this time, with TimedOut."),
+            factory("concurrency", "long", "The most tasks that a work queue's `work` runs at once."),
             *(
                 factory(name, kind, f"The argument `{name}`, which each method that has it describes.")
                 for name, kinds in sorted(self.options.items())

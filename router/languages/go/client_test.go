@@ -217,11 +217,12 @@ func TestAHandlerMayFinishItsOwnTask(t *testing.T) {
 	same(t, must(jobs.Stats(ctx)).Completed, 1)
 }
 
-func TestAWorkersPausesDoubleUpToAMinute(t *testing.T) {
-	for attempt, want := range map[int64]time.Duration{1: time.Second, 3: 4 * time.Second, 999: time.Minute} {
-		same(t, pauseAfter(attempt, time.Second), want)
-		same(t, pauseAfter(attempt, 0), 0)
-		same(t, pauseAfter(attempt, Forever), Forever)
+func TestAWorkersPausesDoubleUpToAMinuteLessUpToAQuarter(t *testing.T) {
+	for failures, want := range map[int64]time.Duration{0: time.Second, 2: 4 * time.Second, 999: time.Minute} {
+		same(t, pauseAfter(failures, time.Second, 0), want)
+		same(t, pauseAfter(failures, time.Second, 1), want/4*3)
+		same(t, pauseAfter(failures, 0, 1), 0)
+		same(t, pauseAfter(failures, Forever, 1), Forever)
 	}
 }
 

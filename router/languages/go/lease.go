@@ -21,6 +21,7 @@ type Lease struct {
 	until          int64
 	endErr         error
 	isEndConfirmed bool  // The service has confirmed that the grant has ended.
+	isRevoked      bool  // The service took the grant away before its time had run out.
 	pendingEnds    int   // The number of transactions in progress that would end the grant.
 	pendingExtends int   // The number of timeout changes in progress.
 	extendedAt     int64 // Answers to pings sent up to this time may not reflect the new timeout.
@@ -49,6 +50,12 @@ func (l *Lease) asLease() *Lease { return l }
 func (l *Lease) Valid() bool { return l.Err() == nil }
 
 func (l *Lease) isLost() bool { return errors.Is(l.Err(), ErrSessionLost) }
+
+func (l *Lease) wasRevoked() bool {
+	l.session.mu.Lock()
+	defer l.session.mu.Unlock()
+	return l.isRevoked && errors.Is(l.endErr, ErrSessionLost)
+}
 
 // Err is nil while the grant is valid. Then it is [ErrReleased], [ErrClientClosed], or [ErrSessionLost] for
 // any kind of loss.
@@ -129,6 +136,9 @@ func (l *Lease) needsNoRelease() bool {
 
 func (l *Lease) setUntil(until, now int64) {
 	l.check(now) // A late renewal must not revive an expired lease.
+	if l.endErr == nil && until == 0 {
+		l.isRevoked = true
+	}
 	l.until = until
 	if l.check(now) == nil && l.ctx != nil {
 		l.timer.Reset(microseconds(until - now))

@@ -7,103 +7,12 @@ import (
 	"hash/crc32"
 	"iter"
 	"log/slog"
-	"runtime/debug"
 	"slices"
 	"sync"
 	"time"
 )
 
-const (
-	firstPause   = time.Second
-	longestPause = time.Minute
-	returnsMax   = 4096 // The maximum number of tasks whose releases a client counts.
-)
-
-// Serve passes one task after another to handle, until ctx ends. It then returns nil. It outlasts outages and
-// lost sessions, and returns any other error of [WorkQueue.Take]. To work on several tasks at once, call it
-// in several goroutines.
-//
-// If handle returns nil, the task is completed. If it returns an error or panics, that is logged with
-// [slog.Default], and the attempt fails. The task is retried after a second, and that pause doubles with each
-// attempt, up to a minute. handle may also complete or fail the task itself.
-//
-// The handler's context ends when ctx does, or when the task is lost. After ctx has ended, an error returns
-// the task to its queue, and uses no attempt. To finish the task instead, use [Lease.Context] in the handler.
-//
-// Options: [WithRetryIn] (the first pause; [Forever]: no retry), and those of [WorkQueue.Take].
-func (h WorkQueue[V]) Serve(
-	ctx context.Context, handle func(context.Context, *Task[V]) error, options ...Option,
-) error {
-	initialPause, isPause := firstPause, func(o Option) bool { return o.name == WithRetryIn(0).name }
-	for _, o := range options {
-		if isPause(o) {
-			initialPause = o.value.(time.Duration)
-		}
-	}
-	if initialPause < 0 {
-		return invalid("WithRetryIn of Serve is %v; choose 0 or more", initialPause)
-	}
-	for task, err := range h.Work(ctx, slices.DeleteFunc(slices.Clone(options), isPause)...) {
-		if err == nil {
-			task.serve(ctx, handle, initialPause)
-		} else if ctx.Err() == nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (h *Task[V]) serve(
-	ctx context.Context, handle func(context.Context, *Task[V]) error, initialPause time.Duration,
-) {
-	finish := h.Complete
-	if err := h.run(ctx, handle); err != nil && ctx.Err() != nil {
-		return // Work releases the task.
-	} else if err != nil {
-		slog.Warn("quorate: a task failed", "id", h.ID, "attempt", h.Attempt, "error", err)
-		finish = func(ctx context.Context) (bool, error) {
-			return h.Fail(ctx, WithRetryIn(pauseAfter(h.Attempt, initialPause)), WithError(fmt.Sprint(err)))
-		}
-	}
-	if _, err := h.briefly(finish); err != nil {
-		slog.Warn("quorate: a task may run again", "id", h.ID, "error", err)
-	}
-}
-
-// run calls the handler, and turns a panic into an error.
-func (h *Task[V]) run(ctx context.Context, handle func(context.Context, *Task[V]) error) (err error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	go h.cancelIfLost(ctx, cancel)
-	defer func() {
-		if panicked := recover(); panicked != nil {
-			err = fmt.Errorf("panic: %v\n\n%s", panicked, debug.Stack())
-		}
-	}()
-	return handle(ctx, h)
-}
-
-// cancelIfLost cancels the context if the lease is lost. It ignores a release, which would otherwise cancel
-// the handler's own call to complete the task.
-func (l *Lease) cancelIfLost(ctx context.Context, cancel context.CancelCauseFunc) {
-	for ctx.Err() == nil {
-		select {
-		case <-ctx.Done():
-		case <-l.Context().Done():
-			if err := l.Err(); err != nil && !errors.Is(err, ErrReleased) {
-				cancel(err)
-			}
-			pause(ctx, 100*time.Millisecond) // A transaction that is not applied makes the lease valid again.
-		}
-	}
-}
-
-func pauseAfter(attempt int64, initialPause time.Duration) time.Duration {
-	if initialPause >= longestPause {
-		return initialPause
-	}
-	return min(initialPause<<min(attempt-1, 20), longestPause) // A larger shift could overflow.
-}
+const returnsMax = 4096 // The maximum number of tasks whose releases a client counts.
 
 // Work takes one task after another, with the options of [WorkQueue.Take]. Most workers are simpler with
 // [WorkQueue.Serve]. The loop ends with the first error, except that it outlasts the loss of a session.
@@ -119,7 +28,7 @@ func (h WorkQueue[V]) Work(ctx context.Context, options ...Option) iter.Seq2[*Ta
 				func() {
 					hasReturned := false
 					defer func() { // If these calls fail, the service releases the task after a timeout.
-						reason, panicked := "the worker called runtime.Goexit", recover()
+						reason, panicked := errGoexit.Error(), recover()
 						if panicked != nil {
 							reason = fmt.Sprint("panic: ", panicked)
 						}
@@ -137,16 +46,30 @@ func (h WorkQueue[V]) Work(ctx context.Context, options ...Option) iter.Seq2[*Ta
 					more = yield(task, nil)
 					hasReturned = true
 				}()
-			} else if errors.Is(err, ErrSessionLost) || errors.Is(err, ErrOutcomeUnknown) {
-				pause(ctx, 100*time.Millisecond) // The queue redelivers the tasks that the lost session took.
-			} else if errors.Is(err, ErrSessionClosing) {
-				pause(ctx, time.Second) // The next session begins when this one has timed out.
-			} else {
+			} else if !outlast(ctx, err) {
 				yield(nil, err)
 				return
 			}
 		}
 	}
+}
+
+// outlast reports whether a worker should take again after this error. If so, it first pauses.
+func outlast(ctx context.Context, err error) bool {
+	switch {
+	case errors.Is(err, ErrSessionLost), errors.Is(err, ErrOutcomeUnknown):
+		pause(ctx, 100*time.Millisecond) // The queue redelivers the tasks that the lost session took.
+	case errors.Is(err, ErrSessionClosing):
+		pause(ctx, time.Second) // The next session begins when this one has timed out.
+	default:
+		return false
+	}
+	return true
+}
+
+// ResultAs is [WorkQueue.Result] for a result whose type is not that of the tasks.
+func (h WorkQueue[V]) ResultAs[R any](ctx context.Context, id int64) (R, error) {
+	return WorkQueue[R]{h.handle}.Result(ctx, id)
 }
 
 // returnCounter counts how often a client has released each task. A shutdown releases a task only once, so a
@@ -172,9 +95,11 @@ func (r *returnCounter) count(task taskAttempt) int {
 	return r.counts[task]
 }
 
-// noteReturn counts a release of an unfinished task, and logs a warning at the 3rd, the 30th, and so on.
-func (h *Task[V]) noteReturn() {
-	if !h.Valid() {
+// noteReturn counts a release of an unfinished task, and logs a warning at the 3rd, the 30th, and so on. A
+// release with a delay does not count, since it lets other tasks run.
+func (h *Task[V]) noteReturn(options []Option) {
+	isDelay := func(o Option) bool { return o.name == WithDelay(0).name && o.value != time.Duration(0) }
+	if !h.Valid() || slices.ContainsFunc(options, isDelay) {
 		return
 	}
 	times, warnAt := h.link.returns.count(taskAttempt{h.ID, h.Attempt, crc32.ChecksumIEEE(h.rawValue)}), 3

@@ -172,6 +172,7 @@ final class Attachment {
             else session = link.replaceSession(unavailable("the node cannot take the session over"));
         }
         session.isMovable = isMovable;
+        session.apiVersion = in.one(Wire.OPEN_RESPONSE_API_VERSION, Codec.INT);
         session.until = until = validUntil;
         var times = in.list(Wire.OPEN_RESPONSE_HELD_UNTIL, Codec.INT).iterator();
         long pingedAt = in.one(Wire.OPEN_RESPONSE_CLOCK, Codec.INT);
@@ -199,7 +200,7 @@ final class Attachment {
             if (isLeaving) fail("the node has stopped");
             else onStreamError(error);
         });
-        batch = new Batch(session, calls, promise.one(Wire.OPEN_RESPONSE_API_VERSION, Codec.INT));
+        batch = new Batch(session, calls, session.apiVersion);
         // Empty calls find a balancer that sends some of them to nodes without this session. They would cost a
         // node more than a takeover itself, so a takeover makes them only at a sole address.
         boolean isUrgent = session.isMoving && link.addresses.count() > 1;

@@ -27,6 +27,8 @@ public abstract class Held implements AutoCloseable {
     private final Object lock = new Object();
     private final List<Runnable> listeners = new ArrayList<>();
     private boolean isLost, isEnded;
+    /** Whether the service took the grant away before its time had run out. */
+    private boolean isRevoked;
     /**
      * The numbers of calls in progress: transactions that would end the grant, and calls that limit its time.
      */
@@ -99,15 +101,28 @@ public abstract class Held implements AutoCloseable {
      */
     @Override
     public final void close() {
-        synchronized (lock) {
-            // Do not release a lost task: a release just before its time limit would not count as an attempt.
-            if (isEnded || this instanceof Task && isLost()) return;
-        }
-        if (this instanceof Task<?> task) session.link.returns.note(task);
+        if (!needsRelease()) return;
+        if (this instanceof Task<?> task && !isLost()) session.link.returns.note(task);
         try {
             release();
         } catch (CancelledException | OutcomeUnknownException | SessionLostException error) {
             Link.LOG.log(System.Logger.Level.DEBUG, "the grant ends with its lease at the latest", error);
+        }
+    }
+
+    /**
+     * A lost task needs no release: one just before its time limit would not count as an attempt. But the
+     * queue waits for the release of a task that was removed.
+     */
+    boolean needsRelease() {
+        synchronized (lock) {
+            return !isEnded && !(this instanceof Task && isLost() && !isRevoked);
+        }
+    }
+
+    boolean isRevoked() {
+        synchronized (lock) {
+            return isRevoked;
         }
     }
 
@@ -129,6 +144,7 @@ public abstract class Held implements AutoCloseable {
             if (isLost() || isEnded || Clock.now() >= until) return;
             // During a transaction the service promises nothing, but its earlier promise stands.
             if (time == 0 && (suspensions > 0 || pingedAt <= resumedAt)) return;
+            isRevoked = time == 0;
             if (limits == 0 && pingedAt > limitedAt) cap = Long.MAX_VALUE;
             setExpiry(Math.min(time, cap));
         }

@@ -24,6 +24,8 @@ final class Session {
     /** Why the previous attachment ended. */
     private QuorateException cause;
     volatile boolean isOver;
+    /** The API version of the service that has the session now. */
+    volatile long apiVersion;
     /** When the session expires, according to the latest answer to a ping. */
     long until;
     boolean isMovable;

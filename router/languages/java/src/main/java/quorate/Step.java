@@ -3,7 +3,6 @@ package quorate;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
-import java.util.function.Consumer;
 import java.util.function.Function;
 
 /** A call that is not made yet, for {@link Quorate#transact}. A handle's {@code step()} makes them. */
@@ -24,18 +23,12 @@ public final class Step<T> {
         return this;
     }
 
-    T call() { return call(started -> {}); }
-
-    /**
-     * Makes the call and waits for its result. {@code onStart} gets the call, so that another thread can
-     * withdraw it.
-     */
-    T call(Consumer<Call> onStart) {
+    /** Makes the call and waits for its result. */
+    T call() {
         var call = new Call(this);
         if (Thread.currentThread().isInterrupted() && !call.outlives) throw QuorateException.interrupted();
         try {
-            onStart.accept(call.start());
-            call.outcome.get();
+            call.start().outcome.get();
         } catch (InterruptedException error) {
             call.giveUp(QuorateException.interrupted());
         } catch (ExecutionException error) {
@@ -49,7 +42,8 @@ public final class Step<T> {
         return new CallFuture<>(call, () -> result(call));
     }
 
-    private T result(Call call) {
+    /** Returns the result of a call that has ended, or throws its error. */
+    T result(Call call) {
         var error = call.outcome.join();
         if (error != null) throw (QuorateException) error.fillInStackTrace();
         return Fields.parse(call.responses.toByteArray(), call.session).decode(read);

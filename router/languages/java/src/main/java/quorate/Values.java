@@ -34,6 +34,8 @@ final class Values {
         .disable(DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES)
         .disable(DeserializationFeature.ACCEPT_FLOAT_AS_INT)
         .enable(DeserializationFeature.FAIL_ON_NULL_FOR_PRIMITIVES).build();
+    /** Writes a value of any class, such as a task's result. */
+    final Codec<Object> any = new Codec<>(it -> codec(Object.class, false).write().apply(it), null);
     private final LossChecker losses = new LossChecker(mapper);
     private final UnknownFields unknownFields = new UnknownFields(mapper);
 
