@@ -80,6 +80,8 @@ async def main(url: str, session_timeout: float) -> None:
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--url", default=os.environ.get("QUORATE_URL", "quorate://127.0.0.1:7400"))
-    parser.add_argument("--session-timeout", type=float, default=5.0, help="how long a dead worker keeps shards")
+    parser.add_argument(
+        "--session-timeout", type=float, default=5.0, help="how long a dead worker keeps shards"
+    )
     options = parser.parse_args()
     trio.run(main, options.url, options.session_timeout)

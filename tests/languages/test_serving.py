@@ -65,7 +65,9 @@ def start(request, tmp_path_factory):
         env = environment(QUORATE_URL=f"{grpc_url}/{request.param}")
         with quorate.blocking.connect(url, namespace=request.param) as client, log.open("w") as output:
             client.work_queue("produced 2").configure(attempts=1)
-            with subprocess.Popen([*command, *arguments], env=env, stdin=subprocess.PIPE, stdout=output) as one:
+            with subprocess.Popen(
+                [*command, *arguments], env=env, stdin=subprocess.PIPE, stdout=output
+            ) as one:
                 try:
                     yield Program(client, one, log)
                 finally:

@@ -40,6 +40,8 @@ func callAll(t *testing.T, h reflect.Value, called *sync.Map) {
 				arguments = append(arguments, sample(ctx, in))
 			} else if m.Name == "RemoveRange" {
 				arguments = append(arguments, reflect.ValueOf(WithPrefix("/")))
+			} else if m.Name == "SetLimits" || m.Name == "SetLaneLimits" {
+				arguments = append(arguments, reflect.ValueOf(WithRunning(-1)))
 			} else if m.Name == "Retain" {
 				arguments = append(arguments, reflect.ValueOf(WithEntries(100)))
 			}

@@ -58,9 +58,11 @@ public class Serving {
         report(jobs.laneLimits(Option.lane("acme")).running());
         jobs.resume();
         report(jobs.result(good, Receipt.class).status());
-        report(errorOf(() -> jobs.result(bad)) instanceof TaskFailedException it && it.getMessage().contains("boom"));
+        var failure = errorOf(() -> jobs.result(bad));
+        report(failure instanceof TaskFailedException && failure.getMessage().contains("boom"));
         report(errorOf(() -> jobs.result(999)) instanceof NotFoundException);
-        report(errorOf(() -> jobs.work(Duration.ZERO, null, Option.concurrency(0))) instanceof InvalidArgumentException);
+        var refusal = errorOf(() -> jobs.work(Duration.ZERO, null, Option.concurrency(0)));
+        report(refusal instanceof InvalidArgumentException);
     }
 
     public static void main(String[] names) throws Exception {
