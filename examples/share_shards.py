@@ -58,10 +58,10 @@ async def take_part(client: quorate.Client) -> None:
             while len(mine) > share:
                 mine.popitem()[1].cancel()
             for shard in range(SHARDS):
-                if len(mine) < share and shard not in mine:
-                    if grant := await client.lock(f"shard {shard}").try_acquire():
-                        mine[shard] = trio.CancelScope()
-                        nursery.start_soon(hold, shard, grant, mine[shard])
+                is_wanted = len(mine) < share and shard not in mine
+                if is_wanted and (grant := await client.lock(f"shard {shard}").try_acquire()):
+                    mine[shard] = trio.CancelScope()
+                    nursery.start_soon(hold, shard, grant, mine[shard])
             print(f"has {len(mine)} of its {share} shards", flush=True)
             # If shards are missing, their last holders have yet to release them.
             with trio.move_on_after(RETRY_S if len(mine) < share else math.inf):

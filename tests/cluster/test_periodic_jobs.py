@@ -98,7 +98,7 @@ async def test_a_job_whose_period_changes_gets_no_due_again(node, monkeypatch):
 
 @pytest.mark.interpreted
 async def test_a_period_starts_at_its_offset(node, monkeypatch):
-    monkeypatch.setattr(periods_module, "time", SimpleNamespace(time=lambda: now.timestamp()))
+    monkeypatch.setattr(periods_module, "time", SimpleNamespace(time=lambda: datetime.timestamp(now)))
     async with node.client() as client:
         periods = client.every("at three", timedelta(days=1), offset=timedelta(hours=3))
         now = datetime(2030, 5, 17, 2, 59, tzinfo=UTC)
