@@ -42,6 +42,11 @@ class StagedModel(Model):
         REFUSED."""
         raise NotImplementedError
 
+    def list_choices(self, state: SimpleNamespace, call: Call, args: list[Any]) -> list[list[Any]]:
+        """Returns the arguments of :meth:`execute` for each way in which a correct object may serve the call.
+        It must not change the fields."""
+        return [args]
+
     def abandon(self, state: SimpleNamespace, call: Call, is_lost: bool) -> None:
         """Updates the object's fields when a call of unknown outcome is withdrawn, or loses its session."""
         raise NotImplementedError
@@ -68,17 +73,24 @@ class StagedModel(Model):
         stage, stages = dict(state[1]).get(call.line, 0), self._stages(call)
         others = state[1] - {(call.line, stage)}
         if stage < stages:
-            draft, arrives = SimpleNamespace(**json.loads(state[0])), stage + 1 < stages
-            result = self.execute(draft, call, to_plain(call.args), arrives)
-            if result is not REFUSED and (call.is_unknown or _matches_expected(result, call.result)):
-                continues = arrives or self._may_abandon(call)
-                yield json.dumps(vars(draft)), (others | {(call.line, stage + 1)} if continues else others)
+            draft, arrives = _thaw(state), stage + 1 < stages
+            continues = arrives or self._may_abandon(call)
+            in_progress = others | {(call.line, stage + 1)} if continues else others
+            for index, args in enumerate(self.list_choices(draft, call, to_plain(call.args))):
+                draft = _thaw(state) if index else draft
+                result = self.execute(draft, call, args, arrives)
+                if result is not REFUSED and (call.is_unknown or _matches_expected(result, call.result)):
+                    yield json.dumps(vars(draft)), in_progress
         if stage != _ENDED and self._may_abandon(call):
             for is_lost in (False, True):
-                draft = SimpleNamespace(**json.loads(state[0]))
+                draft = _thaw(state)
                 self.abandon(draft, call, is_lost)
                 if (fields := json.dumps(vars(draft))) != state[0]:
                     yield fields, others | {(call.line, _ENDED)}
+
+
+def _thaw(state: State) -> SimpleNamespace:
+    return SimpleNamespace(**json.loads(state[0]))
 
 
 def _matches_expected(expected: Any, result: Any) -> bool:

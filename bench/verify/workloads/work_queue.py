@@ -185,7 +185,7 @@ class ManyTasksWorkload(WorkQueueWorkload):
             await self._work_on_many(client, runtime)
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:
-        await client.work_queue(self.name).set_limits()
+        await client.work_queue(self.name).set_limits(rate=None, running=None)
         await super().finish(client, runtime)
 
     async def _work_on_many(self, client: Openers, runtime: Runtime) -> None:

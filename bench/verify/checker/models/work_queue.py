@@ -3,18 +3,29 @@
 Operations: ``submit(value)`` → id, ``take()`` → an object with ``id`` and ``token``; ``complete(id, token)``,
 ``fail(id, token)``, ``release(id, token)`` and ``remove(id)`` → true or false.
 
-The following operations select the staged model: ``submit_many([v, …], priority, delay, ttl)``,
-``try_take()`` → null or an object with ``id``, ``token`` and ``value``, ``complete_many([[id, token], …])``,
-``extend(id, token, limit)``, ``retry(id)``, ``clear([waiting_only])``, ``set_limits(running)``, ``limits()``,
-``get(id)``, ``stats()``, ``tasks()``, ``dead_letters()``, ``expire(token)``. That model also supports
-``fail(id, token[, retry_in])``, ``release`` and ``remove``. No delay, TTL or timeout may run out during the
-history. Rates and attempts are not checked.
+The staged model of the whole queue also has these operations. All but those in the first item select it:
+
+- ``fail(id, token[, retry_in])``, ``release(id, token[, delay])``, ``complete(id, token[, result])`` and
+  ``remove(id)``. A removed task runs until its worker lets go, as from feature level 17 on.
+- ``submit_many([v, …], options)``, beside which ``submit(value, options)`` may occur. The options are an
+  object with any of ``priority``, ``delay``, ``key``, ``lane``, ``sequence`` and ``keep_result``. The form
+  ``submit_many([v, …], priority, delay, ttl)`` works, too.
+- ``try_take()`` → null or an object with ``id``, ``token`` and ``value``; ``extend(id, token, limit)``;
+  ``complete_many([[id, token[, result]], …])``; ``expire(token)``.
+- ``result(id)`` → ``[value]``, ``"failed"`` or ``"not found"``.
+- ``set_limits(running)``, ``set_limits(changes)`` and ``set_lane_limits(lane, changes)``. The changes are an
+  object with ``running``, ``burst`` or both. A burst stands for a rate. Set the same rate each time, and
+  never remove it.
+- ``pause()``, ``resume()``, ``retry(id)``, ``clear([waiting_only])``.
+- ``get(id)``, ``tasks()``, ``dead_letters()``, ``stats()``, ``limits()``, ``lane_limits(lane)``,
+  ``busiest_lanes(n)``.
+
+No delay, TTL, timeout or interval of a rate may run out during such a history. Attempts are not checked.
 """
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-from typing import Any, ClassVar, Final
+from typing import Any, Final
 
 from quorate.bench.verify.checker.calls import Call
 from quorate.bench.verify.checker.kind import Kind, Shape
@@ -27,8 +38,7 @@ from quorate.bench.verify.checker.moves import (
     bool_result,
     require_int,
 )
-from quorate.bench.verify.checker.plain import unsupported_error
-from quorate.bench.verify.checker.staged import StagedModel, token_of
+from quorate.bench.verify.checker.whole_queue import WholeQueueModel
 
 NEW: Final = "new"
 WAITING: Final = "waiting"
@@ -85,120 +95,15 @@ def _task_id(call: Call) -> Any:
     return require_int(call, call.result.get("id"), "the id")
 
 
-class WholeQueueModel(StagedModel):
-    """The model of all tasks in a work queue. It assumes that no worker waits for a task, and that no delay
-    or timeout runs out during the history."""
-
-    EMPTY: ClassVar = {"tasks": [], "submitted": 0, "completed": 0, "running": None}
-    HOLDS = ("try_take", "fail", "complete_many")
-
-    def execute(self, queue: SimpleNamespace, call: Call, args: list[Any], arrives: bool) -> Any:
-        match call.op, args:
-            case "submit_many", [list(values), int(priority), delay, _]:
-                ids = [queue.submitted + 1 + offset for offset in range(len(values))]
-                new = {"priority": priority, "state": "delayed" if delay else "ready", "token": None}
-                queue.tasks += [
-                    {"id": id, "value": value, **new} for id, value in zip(ids, values, strict=True)
-                ]
-                queue.submitted += len(ids)
-                return ids
-            case "try_take", _:
-                ready = _find_tasks(queue, state="ready")
-                if not ready or (
-                    queue.running is not None and len(_find_tasks(queue, state=ASSIGNED)) >= queue.running
-                ):
-                    return None
-                task = max(ready, key=lambda one: one["priority"])
-                task.update(state=ASSIGNED, token=token_of(call))
-                return {"id": task["id"], "value": task["value"]}
-            case "fail" | "release", [id, token, *delay]:
-                state = "dead" if delay == [None] else "delayed" if any(delay) else "ready"
-                return _set_task_states(_find_tasks(queue, id=id, token=token), state)
-            case "expire", [token]:
-                return _set_task_states(_find_tasks(queue, token=token), "ready")
-            case "retry", [id]:
-                return any(
-                    _set_task_states(_find_tasks(queue, id=id, state=one), "ready")
-                    for one in ("dead", "delayed")
-                )
-            case "complete_many", _:
-                done = [bool(_remove(queue, id=id, token=token)) for id, token in _parse_id_token_pairs(call)]
-                queue.completed += sum(done)
-                return done
-            case "remove", [id]:
-                return bool(_remove(queue, id=id))
-            case "clear", [True]:
-                return _remove(queue, state="ready") + _remove(queue, state="delayed")
-            case "clear", _:
-                queue.tasks = []
-                return None
-            case "set_limits", [int() | None as running]:
-                queue.running = running
-                return None
-        return self._read(queue, call)
-
-    def _read(self, queue: SimpleNamespace, call: Call) -> Any:
-        match call.op, call.args:
-            case "extend", [id, token, _]:
-                return bool(_find_tasks(queue, id=id, token=token))
-            case "get", [id]:
-                return next(map(_describe_task, _find_tasks(queue, id=id)), None)
-            case "tasks", _:
-                return [*map(_describe_task, queue.tasks)]
-            case "dead_letters", _:
-                return [*map(_describe_task, _find_tasks(queue, state="dead"))]
-            case "limits", _:
-                return {"running": queue.running}
-            case "stats", _:
-                counts = {
-                    one: len(_find_tasks(queue, state=one)) for one in ("ready", "delayed", ASSIGNED, "dead")
-                }
-                return {**counts, "submitted": queue.submitted, "completed": queue.completed}
-        raise unsupported_error(call)
-
-    def abandon(self, queue: SimpleNamespace, call: Call, is_lost: bool) -> None:
-        if call.op == "complete_many":
-            tokens = [token for _, token in _parse_id_token_pairs(call)]
-        else:
-            tokens = call.args[1:2] or [token_of(call)]
-        _set_task_states([task for task in queue.tasks if task["token"] in tokens], "ready")
-
-
-def _find_tasks(queue: SimpleNamespace, **fields: Any) -> list[dict[str, Any]]:
-    return [task for task in queue.tasks if fields.items() <= task.items()]
-
-
-def _set_task_states(tasks: list[dict[str, Any]], state: str) -> bool:
-    for task in tasks:
-        task.update(state=state, token=None)
-    return bool(tasks)
-
-
-def _remove(queue: SimpleNamespace, **fields: Any) -> int:
-    matches = _find_tasks(queue, **fields)
-    queue.tasks = [task for task in queue.tasks if task not in matches]
-    return len(matches)
-
-
-def _describe_task(task: dict[str, Any]) -> dict[str, Any]:
-    return {name: value for name, value in task.items() if name != "token"}
-
-
-def _parse_id_token_pairs(call: Call) -> list[Any]:
-    pairs = call.args[0]
-    if not isinstance(pairs, list) or not all(isinstance(one, list) and len(one) == 2 for one in pairs):
-        raise BadResult(call, "it needs an array with the id and token of each task")
-    return pairs
-
-
 _PLAIN: Final = {
     **dict.fromkeys(("tasks", "dead_letters", "limits", "stats"), Shape(0, 0, True)),
     **dict.fromkeys(("complete_many", "retry", "set_limits", "expire"), Shape(1, 1)),
-    "submit_many": Shape(4, 4),
-    "try_take": Shape(0, 0),
+    **dict.fromkeys(("get", "result", "lane_limits", "busiest_lanes"), Shape(1, 1, True)),
+    **dict.fromkeys(("try_take", "pause", "resume"), Shape(0, 0)),
+    "submit_many": Shape(2, 4),
+    "set_lane_limits": Shape(2, 2),
     "extend": Shape(3, 3),
     "clear": Shape(0, 1),
-    "get": Shape(1, 1, True),
 }
 
 KIND: Final = Kind(
@@ -206,9 +111,9 @@ KIND: Final = Kind(
     operations={
         "submit": Shape(1, 3),
         "take": Shape(0, 2),
-        "complete": Shape(2, 2),
+        "complete": Shape(2, 3),
         "fail": Shape(2, 3),
-        "release": Shape(2, 2),
+        "release": Shape(2, 3),
         "remove": Shape(1, 1),
         **_PLAIN,
     },

@@ -19,8 +19,11 @@ SAVES = [("save", "a", 2, None), ("save", "a", 1, None)]
 SUBMIT = ("submit_many", ["a", "b"], 0, 0, 60, [1, 2])
 TASK_A, TASK_B = {"id": 1, "token": 5, "value": "a"}, {"id": 2, "token": 6, "value": "b"}
 TAKEN = [SUBMIT, ("try_take", TASK_A)]
-DEAD, DEAD_A = [*TAKEN, ("fail", 1, 5, None, True)], {"id": 1, "value": "a", "priority": 0, "state": "dead"}
-STATS = {"ready": 1, "delayed": 0, "assigned": 0, "dead": 1, "submitted": 2, "completed": 0}
+DEAD = [*TAKEN, ("fail", 1, 5, None, True)]
+DEAD_A = {"id": 1, "value": "a", "priority": 0, "state": "dead", "lane": "", "sequence": ""}
+COUNTED = {"ready": 1, "delayed": 0, "blocked": 0, "assigned": 0, "dead": 1}
+STATS = {**COUNTED, "submitted": 2, "completed": 0, "paused": False}
+NO_LIMITS = {"running": None, "burst": None}
 EXPIRY = ("expire", 5, UNKNOWN)
 JOIN, MEMBER = ("try_join", "a", 0, 60, 5), {"id": "a", "metadata": 1, "token": 5, "is_lost": False}
 A, B, C = {"data": "a"}, {"data": "b"}, {"data": "c"}
@@ -112,7 +115,7 @@ LINE = [
         ("group", [JOIN], ("send", "a", 1), UNKNOWN, None),
         ("work_queue", TAKEN, ("try_take",), TASK_B, TASK_A),
         ("work_queue", [*TAKEN, ("set_limits", 1, None)], ("try_take",), None, TASK_B),
-        ("work_queue", [("set_limits", 1, None)], ("limits",), {"running": 1}, {"running": None}),
+        ("work_queue", [("set_limits", 1, None)], ("limits",), {**NO_LIMITS, "running": 1}, NO_LIMITS),
         ("work_queue", TAKEN, ("complete_many", [[1, 5], [2, 5]]), [True, False], [True, True]),
         ("work_queue", [*TAKEN, ("remove", 1, True)], ("extend", 1, 5, 60), False, True),
         ("work_queue", TAKEN, ("clear", True), 1, 2),
