@@ -1,4 +1,4 @@
-"""The dashboard in a real browser, with three node processes."""
+"""The dashboard in a real browser, with real nodes."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from quorate.ops.nodes.issuing import create_ca, create_client, create_node
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.version import VERSION
 from tests.helpers.browser import Browser, browser, missing
+from tests.helpers.devprocess import free_port
 from tests.helpers.devprocess import quorate as quorate_command
 from tests.helpers.httpsrelay import relay
 from tests.helpers.nodeprocess import Cluster, a_cluster
@@ -155,11 +156,20 @@ def test_the_page_of_queues_leads_to_a_stuck_task_and_to_dead_letters(
             assert window.errors() == []
 
 
-def test_the_page_of_a_queue_shows_its_busiest_lanes_as_text_and_whether_it_is_paused(
-    window: Browser, cluster: Cluster, tmp_path: Path
+async def test_the_page_of_a_queue_shows_its_busiest_lanes_as_text_and_whether_it_is_paused(
+    window: Browser, tmp_path: Path
 ) -> None:
+    port = free_port(2)
+    address, admin = f"127.0.0.1:{port}", f"127.0.0.1:{port + 1}"
+    config = quorate.ReplicaConfig(name="n1", data=tmp_path / "n1", listen=address, admin=admin, groups=1)
+    async with quorate.Replica(config) as replica:
+        await replica.ready()
+        await trio.to_thread.run_sync(_look_at_lanes, window, address, admin, tmp_path)
+
+
+def _look_at_lanes(window: Browser, address: str, admin: str, tmp_path: Path) -> None:
     is_paused = "return document.querySelector('main .state.warning')?.textContent === 'paused'"
-    with quorate.blocking.connect(cluster.url(), namespace="shop") as worker:
+    with quorate.blocking.connect(f"quorate://{address}", namespace="shop") as worker:
         jobs = worker.work_queue("webhooks")
         jobs.set_lane_limits(running=2)
         jobs.set_lane_limits("acme", running=100, rate=50)
@@ -169,7 +179,7 @@ def test_the_page_of_a_queue_shows_its_busiest_lanes_as_text_and_whether_it_is_p
         with jobs.take():
             jobs.pause()
             window.show(1280)
-            window.open(f"http://127.0.0.1:{cluster.port + 5}/#/queues")
+            window.open(f"http://{admin}/#/queues")
             window.errors()  # Those of the test before.
             window.wait(is_paused)
             window.run("document.querySelector('tbody a').click()")

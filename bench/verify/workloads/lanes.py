@@ -17,7 +17,7 @@ from quorate.router.client.openers import Openers
 TURNS: Final = 3
 """How many times the script runs on one queue."""
 STEPS: Final = 24
-PAUSES_MS: Final = (0, 0, 10, 150)
+PAUSES_MS: Final = (0, 0, 0, 10, 100)
 """The pauses between steps make a queue live long enough for failovers and slot moves to hit it."""
 LANES: Final = ("a", "b", "c")
 _RATE: Final = {"rate": 1, "per": TTL_SECONDS}
@@ -179,4 +179,6 @@ class LanesWorkload(ScriptedWorkload):
         name = f"{self.name}/{self._turns // TURNS}"
         self._turns += 1
         turn = Turn(client, runtime, WorkQueue.NAME, name, str(self._turns))
-        await turn.run(lambda turn, queue: _Script(turn, queue).run(), Openers.open(client, WorkQueue.NAME, name))
+        await turn.run(
+            lambda turn, queue: _Script(turn, queue).run(), Openers.open(client, WorkQueue.NAME, name)
+        )

@@ -138,7 +138,9 @@ class TenantsWorkload(Workload):
 
     async def _work(self, client: Openers, runtime: Runtime) -> None:
         random = runtime.random
-        take = partial(self._take, client, runtime, random.choice((1, 1, 5)), random.choice((None, None, 0.5)))
+        take = partial(
+            self._take, client, runtime, random.choice((1, 1, 5)), random.choice((None, None, 0.5))
+        )
         taken = await attempt(runtime, random.choice((5, 300, 2000)), take) or []
         await runtime.sleep_ms(random.choice((0, 5, 50, 50, 700)))
         for one in taken:

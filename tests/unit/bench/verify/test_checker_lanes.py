@@ -43,7 +43,12 @@ CASES: dict[str, tuple[list[Step], Step, Any, Any]] = {
     "lanes take turns": ([*LANES, take(1)], TAKE, task(4), task(2)),
     "any lane may begin": (LANES, TAKE, task(4), task(2)),
     "tasks without a lane form one": ([submit(1, 2), submit(3, lane="a"), take(1)], TAKE, task(3), task(2)),
-    "priority comes first": ([submit(1, 2, priority=1), submit(3, lane="a"), take(1)], TAKE, task(2), task(3)),
+    "priority comes first": (
+        [submit(1, 2, priority=1), submit(3, lane="a"), take(1)],
+        TAKE,
+        task(2),
+        task(3),
+    ),
     "an unknown take may have had any lane": ([*LANES, (*TAKE, UNKNOWN), take(1)], TAKE, task(2), task(3)),
     "a full lane delays no other": ([*LANES, limit("b", running=0), take(1)], TAKE, task(2), None),
     "each lane has the limit": ([*LANES, limit(None, running=1), take(1), take(4)], TAKE, None, task(2)),

@@ -47,7 +47,12 @@ EXEMPT: Final = {
         f"{name} COMPARE_AND_SET": "only keep_lifetime=False sends it; COMPARE_AND_SET_FOR runs the same code"
         for name in ("map", "sorted_map")
     },
-    "work_queue SUBMIT_KEYED": "histories record no keys of tasks; test_work_queue_keys.py has a model",
+    **{
+        f"work_queue {operation}": "only clusters at 1.3's level use it, as in runs with the fault `upgrade`"
+        for operation in ("TAKE_MANY", "SET_LIMITS", "STATS", "GET", "PAGE")
+    },
+    "work_queue TAKE": "only clients of 1.3 send it; TAKE_MANY shares its code",
+    "work_queue ATTEND": "a real client sends it in the background, to learn of a task's removal",
     "group PUT_BACK": "only the gRPC API sends it, after a takeover; test_moved_sessions.py checks it",
     "queue TAKE": "only clients of 1.3 and clusters at its level use it; AWAIT shares its code",
     "queue DECLINE": "only a cancelled take sends it; the workload `waiting-takes` judges that",
@@ -78,6 +83,8 @@ EXEMPT: Final = {
                 "etcd",
             ),
             "LOAD": ("work_queue", "machine", "log"),
+            "LOAD_WITH": ("work_queue",),
+            "LOAD_OUTCOME": ("work_queue",),
             "SKIP": ("log",),
         }.items()
         for name in names
