@@ -194,9 +194,12 @@ class TenantsWorkload(Workload):
         if not (stats.ready or stats.delayed or stats.blocked):
             await runtime.sleep_ms(100)
             return
+        deadline_ms = runtime.now_ms() + TAKE_LIMIT_MS
         try:
             taken = await runtime.within(TAKE_LIMIT_MS, partial(self._take, client, runtime, 100, None))
         except TimeLimit:
+            if runtime.now_ms() < deadline_ms - TAKE_LIMIT_MS // 10:
+                return  # The stream simulator cancels some calls early.
             self._report(f"a waiting worker gets no task: {await queue.stats()}")
         await runtime.together([partial(self._end_attempt, one) for one in taken])
 
