@@ -129,6 +129,12 @@ TYPES: Final = (
     ),
     PrimitiveType("id_generator", "Id generators: numbers that are unique among all clients."),
     PrimitiveType(
+        "rate_limit",
+        "Rate limits: how often calls may pass for each key.",
+        ("RateDecision",),
+        features="A call over the limit waits, or is refused.",
+    ),
+    PrimitiveType(
         "log",
         "Logs: entries in order, for any number of readers.",
         ("EntriesMissed", "LogEntry", "LogInfo"),

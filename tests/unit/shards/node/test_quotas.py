@@ -246,6 +246,20 @@ async def test_a_full_namespace_can_be_emptied_by_its_workers(tmp_path: Path) ->
 
 
 @pytest.mark.usefixtures("counts_soon")
+async def test_the_keys_of_a_rate_limit_count_but_a_brief_limit_keeps_working(tmp_path: Path) -> None:
+    async with one_node(tmp_path) as replica, replica.client(namespace="shop") as shop:
+        daily, brief = shop.rate_limit("daily", rate=1, per=86_400), shop.rate_limit("brief", rate=100)
+        await brief.acquire("first")
+        await shop.admin("quota-set", "shop", 20)
+        with pytest.raises(quorate.QuotaExceeded):
+            while True:
+                await daily.acquire(await daily.size())
+        await brief.acquire("second")
+        assert await brief.try_acquire("third")
+        await daily.reset(0)
+
+
+@pytest.mark.usefixtures("counts_soon")
 async def test_a_quota_of_waiting_calls_refuses_only_what_would_wait(tmp_path: Path) -> None:
     async with one_node(tmp_path) as replica, replica.client(namespace="shop") as shop:
         taken, free, queue = shop.lock("taken"), shop.lock("free"), shop.queue("queue")
