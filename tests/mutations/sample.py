@@ -15,6 +15,9 @@ SAMPLE: Final[dict[str, dict[str, str | int]]] = {
         "expired-pause-confirmed": "test_nothing_is_decided_or_forgotten_until_the_last_pause_ends",
         "restore-ignores-decisions": "test_reservations_follow_their_decisions_and_no_pause_remains",
     },
+    "rate-limit-unit": {
+        "waiters-pass-for-free": "test_waiters_pass_in_order_and_nothing_overtakes_a_large_cost"
+    },
     "batches-unit": {
         "batch-takes-effect-again": (
             "test_a_batch_that_comes_again_gets_the_stored_answers_and_takes_no_effect"

@@ -249,6 +249,10 @@ SUITES: Final[dict[str, Files | Seeds]] = {
     "latch": _judged(_of("latch")),
     "barrier": _judged(_of("barrier")),
     "id_generator": _judged(_of("id_generator")),
+    "rate-limit-unit": _units("rate_limit"),
+    "rate-limit": _judged(
+        Setting(workloads=("rate_limit",), fault_ms=4000, faults=("crash", "isolate", "move", "transfer"))
+    ),
     "permits-unit": _units("semaphore", "read_write_lock"),
     "semaphore": _judged(_of("semaphore")),
     "read-write-lock": _judged(_of("read_write_lock")),

@@ -33,6 +33,7 @@ EXPECT_BLOCKED_SECONDS: Final = 0.1
 TASKS: Final = 3
 """The number of tasks in the work queue. The callers contend for them."""
 PERMITS: Final = 3
+DAY_SECONDS: Final = 86_400
 
 Call = Callable[[], Coroutine[Any, Any, Any]]
 
@@ -413,6 +414,31 @@ class ClosedLatchTarget(Target):
         self.calls = {"wait": stage.client.latch(stage.name + " latch").wait}
 
 
+class RateLimitTarget(Target):
+    """A key that is used up for a day, and that the other client resets now and then."""
+
+    def __init__(self, stage: Stage) -> None:
+        super().__init__(stage)
+        limit, other_limit = (
+            opener.rate_limit(stage.name + " rate", rate=1, per=DAY_SECONDS, pinned=True)
+            for opener in (stage.client, stage.other)
+        )
+        self.calls = {"wait for a rate": partial(limit.acquire, "key")}
+        self._limit: Final = other_limit
+
+    def background_tasks(self) -> Sequence[Call]:
+        return (self._reset,)
+
+    async def _reset(self) -> None:
+        while True:
+            await self._limit.reset("key")
+            await self.stage.pause()
+
+    async def is_clean(self) -> bool:
+        await self._limit.reset("key")
+        return not await self._limit.size()  # A waiter would keep the key's row.
+
+
 class SessionEntryTarget(Target):
     """Entries that live as long as the session."""
 
@@ -518,6 +544,7 @@ def make_targets(stage: Stage) -> list[Target]:
         GroupMessageTarget,
         BarrierTarget,
         ClosedLatchTarget,
+        RateLimitTarget,
         SessionEntryTarget,
         LeaseTarget,
         LogConsumerTarget,

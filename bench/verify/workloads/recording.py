@@ -35,6 +35,8 @@ _SINGLE_ELEMENT_OPS: Final = {"add_all": "add", "discard_all": "remove"}
 that operation."""
 _HISTORY_OP_NAMES: Final = {"stand": "campaign", "configure": "resize"}
 """Methods whose operation has a different name in a history."""
+_RECORDED_OPTIONS: Final = ("permits", "rate", "per", "burst")
+"""The options of handles that the models of semaphores and rate limits need."""
 
 GrantCallback = Callable[[Held, str, str], None]
 """A callback that receives a new grant, its kind and the name of its object."""
@@ -90,15 +92,16 @@ class RecordingClient(Openers):
 
     def open(self, type_name: str, name: str, *, namespace: str | None = None, **options: Any) -> Handle:
         handle = super().open(type_name, name, namespace=namespace, **options)
-        return self.wrap_handle(handle, options.get("permits"))
+        return self.wrap_handle(handle, **{one: options.get(one) for one in _RECORDED_OPTIONS})
 
-    def wrap_handle(self, handle: Handle, permits: int | None = None) -> Handle:
+    def wrap_handle(self, handle: Handle, **options: Any) -> Handle:
         """Returns a recording wrapper for the handle, or the handle itself if its name is not recorded.
-        ``permits`` is the initial size of a semaphore. Co-located primitives are not wrapped, because they
-        count as one object. Their workload calls :meth:`record` itself."""
+        ``options`` are recorded with each call, unless they are None. Co-located primitives are not wrapped,
+        because they count as one object. Their workload calls :meth:`record` itself."""
         if handle.name.partition("/")[0] not in self._names or handle.together is not None:
             return handle
-        return cast(Handle, _RecordedHandle(self, handle, {} if permits is None else {"permits": permits}))
+        given = {name: value for name, value in options.items() if value is not None}
+        return cast(Handle, _RecordedHandle(self, handle, given))
 
     async def record(
         self,
