@@ -72,6 +72,7 @@ SAMPLES: dict[str, list[Any]] = {
         {"id": 5, "value": "c", "priority": 0, "attempts": 0},
     ],
     "id_generator": [{"last": 10**15}],
+    "rate_limit": [{"partitions": 2}, *(key | {"ttl_ms": HOUR} for key in KEYS)],
     "latch": [{"count": 5, "remaining": 2}],
     "semaphore": [{"permits": 2, "total": 7}],
     "barrier": [{"parties": 3, "configured": [4], "broken": True}],

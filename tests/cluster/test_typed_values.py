@@ -46,6 +46,7 @@ WITHOUT_VALUES = {
     "latch",
     "lock",
     "machine",
+    "rate_limit",
     "read_write_lock",
     "semaphore",
     "set",

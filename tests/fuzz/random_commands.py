@@ -14,6 +14,7 @@ from typing import Any, Final
 from quorate.primitives.errors import Code
 from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments
 from quorate.primitives.host.requests import OPERATIONS
+from quorate.primitives.levels import LEVEL
 from quorate.primitives.registry import machines
 from quorate.primitives.wire.codec import encode_key, encode_value
 from quorate.primitives.wire.ids import CATALOG_ID
@@ -76,6 +77,7 @@ class Commands:
         random = self._random
         types = {number: machine for number, machine in machines().items() if number > Type.SYSTEM}
         group = small_group(types)
+        group.entry_level = LEVEL
         sessions = [group.client("a"), group.client("b")]
         primitives = {
             number: group.create(sessions[0], f"p{number}", type=number)

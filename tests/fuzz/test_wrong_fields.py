@@ -10,6 +10,7 @@ import pytest
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.requests import NAMES, OPERATIONS
+from quorate.primitives.levels import LEVEL
 from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId
 from quorate.primitives.wire.operations import Operation
 from quorate.primitives.wire.records import (
@@ -107,6 +108,7 @@ def test_a_query_with_anything_wrong_is_refused(type_: int, op: int, operation: 
 def test_a_type_or_an_operation_that_is_not_described_is_none() -> None:
     """So a new operation cannot be used without a description."""
     group = Group()
+    group.entry_level = LEVEL
     session = Session(group)
     for type_, described in OPERATIONS.items():
         if type_ <= Type.SYSTEM:

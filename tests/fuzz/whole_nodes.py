@@ -16,6 +16,7 @@ from typing import Any, Final
 from quorate.bench.verify.world.clock import Heap, Seed, Trace
 from quorate.bench.verify.world.cluster import Cluster
 from quorate.primitives.errors import Code
+from quorate.primitives.levels import LEVEL
 from quorate.primitives.registry import machines
 from quorate.primitives.wire.codec import pack, unpack
 from quorate.primitives.wire.ids import GroupId, NodeId, PrimitiveId, Revision, SlotId
@@ -244,6 +245,7 @@ class _Open:
 
     def __init__(self) -> None:
         self.group = Group()
+        self.group.entry_level = LEVEL
         self.session = Session(self.group)
         self.at: dict[int, tuple[SlotId, PrimitiveId]] = {
             type_: create(self.session, f"of {type_}", type_) for type_ in _TYPES

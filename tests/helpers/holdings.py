@@ -12,10 +12,12 @@ from quorate.router.session.settings import SessionSettings
 
 IDLE_S = SessionSettings().idle_ms / 1000
 """After this time, a client gives up a lease that it does not use."""
+_DAY_S = 86_400
 _OPTIONS = {
     "latch": {"count": 1},
     "machine": {"kind": "Room"},
     "map": {"pinned": True},
+    "rate_limit": {"rate": 1, "per": _DAY_S, "pinned": True},
     "semaphore": {"permits": 1},
     "sorted_map": {"pinned": True},
 }
@@ -53,6 +55,14 @@ async def _create_map(it):
 async def _has_waiting_writer(it):
     grant = await it.read().try_acquire()
     return grant is None or not await grant.release()
+
+
+async def _has_rate_waiter(it):
+    return (await it.try_acquire("key")).retry_after > 1.5 * _DAY_S
+
+
+def _acquire_key(it):
+    return it.acquire("key")
 
 
 async def _has_waiting_permit(it):
@@ -144,5 +154,6 @@ HOLDINGS = {
     "wait for an element": Holding("queue", lambda it: it.take(), _has_taker, waits=True),
     "wait at a barrier": Holding("barrier", lambda it: it.wait(), lambda it: it.waiting(), waits=True),
     "wait at a latch": Holding("latch", lambda it: it.wait(), None, lambda it: it.reset(), waits=True),
+    "wait for a rate": Holding("rate_limit", _acquire_key, _has_rate_waiter, _acquire_key, waits=True),
     "message": Holding("group", lambda it: it.send("id", "text"), None, lambda it: it.join("id"), waits=True),
 }

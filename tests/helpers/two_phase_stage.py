@@ -26,7 +26,7 @@ class Stage:
 
     def __init__(self, *names, level=0):
         self.group, self.numbers = Group(flush_every=3), count(1)
-        self.group.entry_level = level
+        self.group.entry_level = max([level, *(OPERATIONS[TYPES[name]].level for name in names)])
         self.alice, self.bob = self.group.client("alice"), self.group.client("bob")
         self.ids = {TYPES[name]: self.group.create(self.bob, name, TYPES[name]) for name in names}
 

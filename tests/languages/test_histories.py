@@ -10,7 +10,7 @@ Each fault has a history of its own, in which a call whose error is ``safe`` cou
 The seed chooses the order, the nodes and the calls, but not the timing.
 
 ``QUORATE_TEST_HISTORIES`` sets the number of seeds. A new type needs a line in ``histories/callers.py``, and
-one in ``interpreter.go`` if it is generic.
+one in ``new_types.go`` if it is generic.
 """
 
 from __future__ import annotations

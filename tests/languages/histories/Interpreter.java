@@ -159,6 +159,9 @@ public final class Interpreter {
     static Option[] options(Asked asked) {
         var options = new ArrayList<Option>();
         if (asked.method.equals("machine")) options.add(Option.kind(asked.kind == null ? "Tally" : asked.kind));
+        if (asked.method.equals("ratelimit")) {
+            options.addAll(List.of(Option.rate(1), Option.per(Duration.ofDays(1))));
+        }
         if (asked.start != null) options.add(Option.from(asked.start));
         if (asked.session) options.add(Option.session(true));
         if (asked.delay > 0) options.add(Option.delay(Duration.ofSeconds(asked.delay)));

@@ -10,6 +10,8 @@ from itertools import count
 
 from quorate.bench.verify.checker.kinds import KIND_BY_TYPE
 from quorate.bench.verify.checker.record import FORMAT, VERSION
+from quorate.primitives.host.requests import NAMES, OPERATIONS
+from quorate.primitives.levels import LEVEL_MIN
 from tests.languages.histories.programs import Failed
 
 _ENTRIES = "put K V, put K V, get K, put_if_absent K V, remove K"
@@ -27,6 +29,7 @@ CALLS = {
     "machine": "call add N, ask total",
     "map": f"{_ENTRIES}, entry K, get_and_put K V, compare_and_set K OLD V, pop K",
     "multimap": "put K V, remove K OLD, contains K OLD, count K, get K, remove_all K",
+    "rate_limit": "try_acquire K, try_acquire K, reset K, size",
     "set": "add K, remove K, contains K",
     "sorted_map": f"put K V, put K V, put K V, get K, {_ORDER}",
     "sorted_set": f"add K, add K, add K, {_ORDER}",
@@ -34,6 +37,8 @@ CALLS = {
     "value": "set V, set V, get, entry, get_and_set V, compare_and_set OLD V, unset",
 }
 """K is one of a few keys, V a new value, OLD the caller's last one, and N a small number."""
+OPTIONS = {"rate_limit": {"rate": 1, "per": 86_400}}
+"""The options with which the interpreters open a type, if its model needs them."""
 GRANTS = {
     "election": "campaign",
     "group": "join id, try_join id",
@@ -44,6 +49,8 @@ GRANTS = {
 STEPS = {"counter": "add N, get", "map": "put K V, get K", "value": "set V, compare_and_set OLD V"}
 EXPECTED = {"Cancelled", "Killed", "OutcomeUnknown", "Overloaded", "SessionLost", "TimedOut", "Unavailable"}
 """The errors that faults and time limits may cause."""
+NEW_TYPES = {NAMES[number] for number, described in OPERATIONS.items() if described.level > LEVEL_MIN}
+"""A soak calls these before its upgrade, too."""
 FAILED = object()
 
 
@@ -116,12 +123,13 @@ class Caller:
     def record(self, op, args, call, shown=lambda result: result):
         """Returns the result of ``call``, or FAILED. The client is taken at its word: an error that it calls
         safe had no effect."""
-        note = self.episode.note
-        note("invoke", self.process, kind=self.kind, name=self.name, op=op, args=args)
+        note, options = self.episode.note, OPTIONS.get(self.type, {})
+        note("invoke", self.process, kind=self.kind, name=self.name, op=op, args=args, **options)
         try:
             result = call()
         except Failed as error:
-            assert error.kind in EXPECTED, (self.name, op, args)
+            is_too_new = error.kind == "UpgradeNeeded" and self.type in NEW_TYPES
+            assert error.kind in EXPECTED or is_too_new, (self.name, op, args)
             note("fail" if error.retry == "safe" else "info", self.process, error=str(error))
             self.process = f"{self.stem}#{next(self.episode.numbers)}"
             return FAILED

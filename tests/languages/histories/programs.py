@@ -61,10 +61,10 @@ class Remote:
         )
 
 
-def go(main, folder, client=CLIENTS / "go"):
-    """Builds the program in the file ``main``, and returns its command."""
+def go(main, folder, client=CLIENTS / "go", more=()):
+    """Builds the program in the file ``main`` and the files ``more``, and returns its command."""
     binary = folder / main.stem
-    subprocess.run(["go", "build", "-o", binary, main], cwd=client, check=True)
+    subprocess.run(["go", "build", "-o", binary, main, *more], cwd=client, check=True)
     return [binary]
 
 
@@ -72,7 +72,8 @@ def interpreter(language, folder, clients=CLIENTS):
     """``clients`` has the folders ``go`` and ``java`` of some release."""
     here = Path(__file__).parent
     if language == "go":
-        return go(here / "interpreter.go", folder, clients / "go")
+        more = [here / "new_types.go"] if clients == CLIENTS else []
+        return go(here / "interpreter.go", folder, clients / "go", more)
     return java(here / "Interpreter.java", project=clients / "java")
 
 

@@ -370,6 +370,7 @@ public class Scenarios {
         if (owner instanceof DistributedList<?> list) list.extend(Arrays.asList(null, null));
         var options = switch (method.getName()) {
             case "semaphore" -> List.of(Option.permits(1));
+            case "rateLimit" -> List.of(Option.rate(10));
             case "latch" -> List.of(Option.count(1));
             case "barrier" -> List.of(Option.parties(1));
             case "await", "waitFor", "receive", "sendAny" -> List.of(BRIEFLY);

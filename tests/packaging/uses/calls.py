@@ -217,6 +217,15 @@ async def counters(
     print(await ids.next(), (await ids.take(9)).start, await ids.last())
 
 
+async def rates(client: quorate.Client, limit: quorate.RateLimit) -> None:
+    print(client.rate_limit("r", rate=10, per=60, burst=1))
+    await limit.acquire("acme", cost=2)
+    if not (decision := await limit.try_acquire(7)):
+        print(decision.allowed, decision.remaining + 1, decision.retry_after + 0.5)
+    await limit.reset("acme")
+    assert_type(await limit.size(), int)
+
+
 async def sets(s: quorate.Set, ordered: quorate.SortedSet, names: set[str]) -> None:
     print(await s.add(Job.REPORT), await s.remove("a"), await s.contains("a"), await s.add_all(names))
     print(await s.discard_all(names), await s.retain_all(names), await s.size())

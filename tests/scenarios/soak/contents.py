@@ -30,6 +30,7 @@ READERS: Final[dict[str, Callable[[Any], object] | None]] = {
     "map": _entries,
     "multimap": lambda pairs: sorted(map(repr, pairs.items())),
     "queue": lambda queue: [*queue.elements()],
+    "rate_limit": lambda limit: None,  # Its keys expire within seconds.
     "read_write_lock": None,
     "semaphore": lambda semaphore: semaphore.counts().limit,
     "set": lambda elements: sorted(map(repr, elements)),

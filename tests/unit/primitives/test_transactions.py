@@ -505,6 +505,8 @@ async def prepared(shop: Shop, kind: str) -> Any:
         others = {"ReadLock": both.read(), "WriteLock": both.write()}
         others["Locks"] = quorate.Locks(shop.port, "", [shop.lock("p")._ref.name])
         return others[kind] if kind in others else await shop.barrier("p", parties=1).enter()
+    if kind == "RateLimit":
+        return shop.rate_limit("p", rate=5)
     handle = shop.open(getattr(quorate, kind).NAME, "p")
     fill = {"Set": ("add", "a"), "SortedSet": ("add", "a"), "Value": ("set", 1), "Queue": ("offer", 1)}
     fill |= {"List": ("append", 1), "CounterMap": ("set", "a", 1), "Log": ("append", 1)}

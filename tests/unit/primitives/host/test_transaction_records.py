@@ -36,6 +36,7 @@ class Slot:
 
     def __init__(self, types: list[int] = TYPES) -> None:
         self.group = Group(flush_every=3)
+        self.group.entry_level = max(OPERATIONS[type_].level for type_ in types)
         self.session = Session(self.group)
         created = {type_: create(self.session, f"key\x1f{type_}", type_) for type_ in types}
         (self.slot,) = {slot for slot, _ in created.values()}

@@ -80,6 +80,7 @@ async def test_leases_count_although_they_have_no_events() -> None:
 @pytest.mark.parametrize("type_", [type_ for type_ in OPERATIONS if type_ > Type.SYSTEM], ids=NAMES.get)
 async def test_no_command_adds_rows_that_the_next_count_misses(type_: int, autojump_clock: object) -> None:
     group = Group()
+    group.entry_level = OPERATIONS[type_].level
     client = group.client()
     made: Any = SimpleNamespace(group=group, id=group.create(client, "it", type_, config=config_of(type_)))
     node = Node(made)
