@@ -3,6 +3,7 @@
 Its cluster began with a revision from the clock. It has each kind of generated number: from before the
 restore, of primitives that are deleted, and of an import. A log has a gap, and an election has a deposed
 leader that has yet to resign. A lock is forfeited, and a queue has set an element aside for a short session.
+A work queue has bundles, lanes, lines, outcomes, a removed running task and a task that runs apart.
 The last writes are only in the log.
 
 To add a stored form, extend :func:`_write` and :func:`check`, and run ``make_store.py``.
@@ -25,6 +26,7 @@ import quorate
 from quorate.ops.backups import restoring, saving
 from quorate.primitives.types.lock.machine import Op as LockOp
 from quorate.primitives.types.queue.machine import Op as QueueOp
+from quorate.primitives.types.work_queue.machine_changes import APART_AFTER_LOSSES
 from quorate.shards.node.offline.restoring import RestoreOptions
 from tests.helpers.generated_numbers import assert_rising, delete, export, generate, load
 from tests.helpers.replicas import configs, running
@@ -32,6 +34,52 @@ from tests.helpers.waiting import GUARD_S
 
 _PREFIXES: Final = ("restored ", "deleted ", "logged ")
 _HOUR_S: Final = 3600
+_YEAR_S: Final = 365 * 24 * _HOUR_S
+
+
+async def _write_work_queue(client: quorate.Client, holder: quorate.Client) -> None:
+    jobs = client.work_queue("tenants")
+    await jobs.submit("result", keep_result=_YEAR_S)
+    await (await jobs.take()).complete("kept")
+    await jobs.submit("removed")
+    await jobs.remove((await holder.work_queue("tenants").take()).id)
+    await jobs.set_lane_limits(running=5)
+    await jobs.set_lane_limits("a", rate=1, per=_YEAR_S, burst=3)
+    await jobs.submit_many(["bundled 1", "bundled 2"])
+    await jobs.submit_many(["first", "second"], lane="a", sequence="s")
+    await jobs.submit("keyed", key="k", lane="b")
+    await jobs.pause()
+
+
+async def _lose_workers(client: quorate.Client, url: str) -> None:
+    """Leaves two tasks that run apart, of which a session of an hour will hold one."""
+    jobs = client.work_queue("apart")
+    await jobs.submit_many([1, 2])
+    for _ in range(APART_AFTER_LOSSES):
+        async with quorate.connect(url, session_timeout=2) as worker:
+            for task in await worker.work_queue("apart").take_many(2):
+                task.abandon()
+            await trio.sleep(1)  # Losses within half a session timeout count as one.
+        with trio.fail_after(GUARD_S):
+            while True:
+                if not (await jobs.stats()).assigned:
+                    break
+                await trio.sleep(0.1)
+
+
+async def _check_work_queues(client: quorate.Client) -> None:
+    jobs = client.work_queue("tenants")
+    assert await jobs.stats() == quorate.WorkStats(4, 0, 1, 0, 0, 7, 1, blocked=1, paused=True)
+    assert await jobs.result(1) == "kept" and await jobs.get(2) is None
+    assert await jobs.lane_limits("a") == quorate.WorkLimits(1, _YEAR_S, 3, 5)
+    assert await jobs.submit("again", key="k") == 7
+    await jobs.resume()
+    tasks = await jobs.take_many(9)
+    assert [task.value for task in tasks] == ["bundled 1", "first", "keyed", "bundled 2"]
+    await jobs.complete_many(tasks)
+    assert (await jobs.take()).value == "second"
+    task = await client.work_queue("apart").take()
+    assert (task.value, task.attempt, task.failures) == (2, APART_AFTER_LOSSES + 1, 0)
 
 
 async def _write(client: quorate.Client, holder: quorate.Client) -> None:
@@ -47,6 +95,7 @@ async def _write(client: quorate.Client, holder: quorate.Client) -> None:
     await holder.election("deposed").stand("old")
     leader = (await client.election("deposed").leadership()).leader
     assert leader is not None and await client.election("deposed").evict(leader)
+    await _write_work_queue(client, holder)
     numbers |= await generate(client, "logged ")
     await client.value("numbers").set(numbers)
 
@@ -71,6 +120,7 @@ async def check(client: quorate.Client) -> None:
     assert leader is not None and not await client.election("deposed").evict(leader), "it is deposed already"
     assert await client.lock("forfeited").holder() is None
     assert await client.lock("forfeited").try_acquire() is None, "its delay applies"
+    await _check_work_queues(client)
     info = await client.log("gap").info()
     assert (info.max_entries, info.max_bytes) == (100, 10_000)
     with trio.fail_after(GUARD_S):
@@ -94,6 +144,8 @@ async def main(data: Path) -> None:
     url = f"quorate://{config.listen}"
     async with running(restored) as client, quorate.connect(url, session_timeout=_HOUR_S) as holder:
         await _write(client, holder)
+        await _lose_workers(client, url)
+        await holder.work_queue("apart").take()
         async with quorate.connect(url, session_timeout=2) as taker:
             await _set_aside(taker)
             os.kill(os.getpid(), signal.SIGKILL)
