@@ -33,7 +33,7 @@ from quorate.ops.generators.model import (
 from quorate.ops.generators.source_text import WIDTH, import_line, method, overload, source
 from quorate.primitives.public import defining_module_of
 from quorate.primitives.registry import TYPES
-from quorate.router.blocking import remote, transacting
+from quorate.router.blocking import remote, serving, transacting
 from quorate.router.client.client import Client
 
 HEAD: Final = '''\
@@ -49,6 +49,7 @@ _UNEXPORTED: Final = {
     "MapOf",
     "Openers",
     "Remote",
+    "Serving",
     "SortedMapOf",
     "Transacting",
     "TypedOpeners",
@@ -60,7 +61,7 @@ CONTEXT_MANAGER_TYPES: Final = ("AbstractAsyncContextManager", "AsyncContextMana
 AWAITABLE_TYPES: Final = ("Awaitable", "Coroutine")
 _HANDWRITTEN: Final = {
     name: module.__name__
-    for module in (transacting, remote)
+    for module in (serving, transacting, remote)
     for name, kind in vars(module).items()
     if isinstance(kind, type) and defining_module_of(kind) == module.__name__
 }
@@ -134,6 +135,8 @@ class Writer:
             bases.append(self._use_handwritten(f"{class_model.name}Of") + "[V]")
         elif class_model.name == "Counter":
             bases.append(self._use_handwritten("CounterOf"))
+        elif class_model.name == "WorkQueue":
+            bases.insert(0, self._use_handwritten("Serving"))
         parts = [
             f"class {class_model.name}({', '.join(bases)}):\n"
             f"{_translate_docstring(class_model.doc, 4, class_model.module)}"
@@ -222,7 +225,7 @@ class Writer:
             )
             return_type = self._translate_type(result, module)
             if any("Callable[" in ast.unparse(one.annotation) for one in model.parameters if one.annotation):
-                helper = "_call_here"
+                helper = "_serve" if name == "serve" else "_call_here"
         elif self._has_blocking_class(returns, module):
             waits = hasattr(module.resolve(_class_name(returns)), "__anext__")
             helper, return_type = "_iterate" if waits else "_open", self._translate_type(returns, module)
@@ -305,6 +308,12 @@ class Writer:
         class Names(ast.NodeTransformer):
             def visit_Name(_, node: ast.Name) -> ast.expr:
                 return ast.Name(self._translate_name(node.id, module))
+
+            def visit_Subscript(names, node: ast.Subscript) -> ast.AST:
+                """A function that a thread calls returns its result directly."""
+                is_awaitable = _class_name(node) == "Awaitable"
+                result: ast.AST = names.visit(node.slice) if is_awaitable else names.generic_visit(node)
+                return result
 
         return source(Names().visit(deepcopy(node)))
 

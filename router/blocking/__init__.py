@@ -11,7 +11,8 @@ calls.
 - ``direct.py``: reads in the calling thread; ``read_connection.py``: the connections for those reads
 - ``blocks.py``: ``async with`` blocks and iterations that run in the client's thread on behalf of other
   threads; ``lock_blocks.py``: the blocks of locks, which mostly need no task
-- ``remote.py``: what all blocking handles, locks and listings share; ``transacting.py``: transactions
+- ``remote.py``: what all blocking handles, locks and listings share; ``transacting.py``: transactions;
+  ``serving.py``: the handlers of a work queue
 - ``client.py``: ``connect``; ``guards.py``: the environments in which the client refuses to run
 - ``handles_generated.py``: the blocking classes. ``ops/generators`` writes them from the async ones
 """
