@@ -70,6 +70,15 @@ def test_at_a_rate_each_due_put_reaches_each_watcher(system: tuple[Subject, Clus
     assert load.operations == watchers * (4 - load.extra.get("given_up_calls", 0))
 
 
+@pytest.mark.parametrize("system", ["quorate-asyncio", "nats", "nats-sync"], indirect=True)
+@pytest.mark.parametrize("workload", ["submit", "submit-bulk", "serve", "serve-calm"])
+def test_each_broker_runs_each_workload(system: tuple[Subject, Cluster], workload: str) -> None:
+    subject, cluster = system
+    command = subject.load(cluster, Shape(workload=workload, callers=1, nodes=1), 0.1, 0.05)
+    load = run_load(command, 2 * GUARD_S, CostObserver(cluster), cluster.pids)
+    assert (load.operations > 0, load.errors) == (True, 0)
+
+
 @pytest.mark.parametrize("system", WATCHING, indirect=True)
 def test_idle_watchers_exit_with_the_harness(system: tuple[Subject, Cluster]) -> None:
     subject, cluster = system

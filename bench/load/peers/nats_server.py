@@ -1,4 +1,4 @@
-"""Starts NATS servers with JetStream. JetStream syncs to disk every two minutes, not after each write."""
+"""Starts NATS servers with JetStream. By default, JetStream syncs to disk only every two minutes."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from quorate.bench.harness.ports import find_free_ports
 from quorate.bench.harness.servers import Servers, ask, make_directory, node_names, said
 
 
-def start_nats(directory: Path, nodes: int) -> Servers:
-    """Starts a cluster."""
+def start_nats(directory: Path, nodes: int, *, syncs: bool = False) -> Servers:
+    """Starts a cluster. With ``syncs``, it syncs each write."""
     names = node_names(nodes)
     ports = find_free_ports(3 * nodes)
     client_ports, route_ports, monitor_ports = ports[:nodes], ports[nodes : 2 * nodes], ports[2 * nodes :]
@@ -19,25 +19,25 @@ def start_nats(directory: Path, nodes: int) -> Servers:
     for number, name in enumerate(names):
         data = make_directory(directory, name)
         file = data / "nats.conf"
-        file.write_text(
-            format_configuration(
-                name, data, (client_ports[number], monitor_ports[number], route_ports[number]), route_ports
-            )
-        )
+        own_ports = client_ports[number], monitor_ports[number], route_ports[number]
+        file.write_text(format_configuration(name, data, own_ports, route_ports, syncs=syncs))
         servers.start(name, [find_program("nats-server") or "nats-server", "--config", str(file)])
     servers.wait(lambda: all(_is_serving(port, nodes) for port in monitor_ports))
     servers.addresses = [f"127.0.0.1:{port}" for port in client_ports]
     return servers
 
 
-def format_configuration(name: str, data: Path, ports: tuple[int, int, int], routes: list[int]) -> str:
+def format_configuration(
+    name: str, data: Path, ports: tuple[int, int, int], routes: list[int], *, syncs: bool = False
+) -> str:
     """The configuration file of a server."""
     client, monitor, route = ports
+    sync = ", sync_interval: always" if syncs else ""
     lines = [
         f"server_name: {name}",
         f'listen: "127.0.0.1:{client}"',
         f'http: "127.0.0.1:{monitor}"',
-        f'jetstream {{ store_dir: "{data}", max_file_store: 50GB }}',
+        f'jetstream {{ store_dir: "{data}", max_file_store: 50GB{sync} }}',
     ]
     if len(routes) > 1:
         urls = ", ".join(f'"nats-route://127.0.0.1:{port}"' for port in routes)
@@ -58,3 +58,11 @@ def nats_version() -> str:
     not installed."""
     match = re.search(r"v(\d\S*)", said([find_program("nats-server") or "nats-server", "--version"]))
     return f"nats-server {match[1]}" if match else "nats-server"
+
+
+def check_can_sync() -> str | None:
+    """Returns why the installed server cannot sync each write, or None if it can."""
+    version = nats_version()
+    if [int(number) for number in re.findall(r"\d+", version)] >= [2, 10]:
+        return None
+    return f"{version} cannot sync each write: put nats-server 2.10 or newer on the PATH"

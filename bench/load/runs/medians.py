@@ -188,8 +188,8 @@ def headline_figure(shape: Shape) -> str:
     """Returns the name of the main metric by which systems are compared under this load."""
     if shape.rate is not None:
         # At a fixed rate, every system that keeps up has the same throughput, so compare latency. A fan-out
-        # has too few puts for a stable p99.
-        return P50.name if shape.workload == "fanout" else P99.name
+        # and a calm queue have too few calls for a stable p99.
+        return P50.name if shape.workload in ("fanout", "serve-calm") else P99.name
     return _HEADLINES.get(shape.workload, THROUGHPUT.name)
 
 

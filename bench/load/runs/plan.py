@@ -8,7 +8,13 @@ from typing import Final
 
 from quorate.bench.load.runs.results import Shape
 from quorate.bench.load.runs.subjects import Subject
-from quorate.bench.load.runs.workloads import DRAINS, HOLDING_WORKLOADS, WORKLOADS, check_clients
+from quorate.bench.load.runs.workloads import (
+    BROKER_WORKLOADS,
+    DRAINS,
+    HOLDING_WORKLOADS,
+    WORKLOADS,
+    check_clients,
+)
 from quorate.bench.load.targets.running import RunningCluster
 
 START_S: Final = 5.0
@@ -141,7 +147,8 @@ class Plan:
         """Returns the estimated seconds for one measurement, without the start of the cluster."""
         extra_clients = step.shape.clients - 1 + step.shape.idle_watchers
         extra_s = EXTRA_S.get(step.shape.workload, 0.0) + CLIENT_S * extra_clients
-        if step.shape.workload in DRAINS:  # Filling the backlog takes about as long as the load.
+        # Filling or clearing the backlog takes about as long as the load.
+        if step.shape.workload in (*DRAINS, *BROKER_WORKLOADS):
             extra_s += self.seconds + self.warm_up
         if isinstance(step.subject, RunningCluster):
             extra_s += step.subject.preparation_s(step.shape)

@@ -19,7 +19,7 @@ Other systems:
 - ``etcd`` (aetcd), ``etcd-native`` (Go): etcd 3.6 if it is built, or else Debian's, with a quota of 8 GiB
 - ``etcd36-native``: always etcd 3.6, with no fallback to an older version
 - ``zookeeper`` (kazoo), ``zookeeper-native`` (Java): with its log on the same disk, and 1,000 MB of heap
-- ``nats``: JetStream, with a replica on each node
+- ``nats``: JetStream, with a replica on each node; ``nats-sync``: it syncs each write, as Quorate does
 - ``pysyncobj``; ``pysyncobj-tuned``: it polls its queues every 2 ms instead of every 50
 - ``postgres``: PostgreSQL alone, with its default settings and no replica
 - ``floor``: a bare replication pipeline, see ``peers/pipeline.py``
@@ -40,7 +40,7 @@ from quorate.bench.load.peers.catalog import SUBJECTS as PEERS
 from quorate.bench.load.peers.etcd_on_quorate import QUORATE_ETCD
 from quorate.bench.load.peers.go_clients import GO_CLIENTS
 from quorate.bench.load.peers.postgres_subjects import ON_POSTGRES
-from quorate.bench.load.runs.loader import CALL_WORKLOADS
+from quorate.bench.load.runs.loader import ANY_LOOP_WORKLOADS
 from quorate.bench.load.runs.quorate_subject import (
     LOSSY,
     QUORATE,
@@ -57,7 +57,7 @@ def _make_loop_subject(loop: str) -> Subject:
     return QuorateSubject(
         f"quorate-{loop}",
         f"Quorate, client on {loop}",
-        workloads=frozenset(CALL_WORKLOADS),
+        workloads=frozenset(ANY_LOOP_WORKLOADS),
         needs=loop,
         load_flags=["--loop", loop],
     )

@@ -174,8 +174,9 @@ def run(
     workloads
         The workloads: write, read, read-sequential, mixed, counter, lock, lock-contended, semaphore,
         read-write-lock, latch, barrier, id-generator, group, election, queue, work-queue, drain,
-        drain-transact, counter-map, multimap, sorted-map, sorted-set, tree, log, kv, transaction, transfer,
-        transfer-pinned, fanout, sessions, recovery, values, hold, hold-kill or hold-restart.
+        drain-transact, submit, submit-bulk, serve, serve-calm, serve-lanes, serve-blocked, counter-map,
+        multimap, sorted-map, sorted-set, tree, log, kv, transaction, transfer, transfer-pinned, fanout,
+        sessions, recovery, values, hold, hold-kill or hold-restart.
     callers
         Number of concurrent calls. Default: depends on the workload.
     clients

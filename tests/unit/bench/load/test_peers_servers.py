@@ -63,6 +63,10 @@ def test_zookeeper_of_one_runs_without_a_quorum(tmp_path: Path) -> None:
 def test_nats_of_three_is_a_cluster_and_of_one_is_not(tmp_path: Path) -> None:
     assert "nats-route://127.0.0.1:6" in nats_configuration("n1", tmp_path, (1, 2, 4), [4, 5, 6])
     assert "cluster" not in nats_configuration("n1", tmp_path, (1, 2, 4), [4])
+    for syncs in (False, True):
+        assert (
+            "sync_interval: always" in nats_configuration("n1", tmp_path, (1, 2, 4), [4], syncs=syncs)
+        ) == syncs
 
 
 def test_a_pysyncobj_node_knows_all_others(tmp_path: Path) -> None:
