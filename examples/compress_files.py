@@ -35,14 +35,13 @@ def compress(file: Path, target: Path, token: int) -> None:
 def work(tasks: quorate.blocking.WorkQueue, directory: Path) -> None:
     """Compresses one file after the other, until the program is stopped."""
     directory.mkdir(parents=True, exist_ok=True)
-    for task in tasks.work():
+
+    def handle(task: quorate.blocking.Task) -> None:  # After an error, the task is tried again.
         file = Path(task.value)
         print(f"{file.name}, attempt {task.attempt}", flush=True)
-        try:
-            with task:  # Completes the task. After an error, it is tried again.
-                compress(file, directory / f"{task.id}-{file.name}.gz", task.token)
-        except (OSError, quorate.SessionLost) as error:
-            print(f"{file.name}: {error}", flush=True)
+        compress(file, directory / f"{task.id}-{file.name}.gz", task.token)
+
+    tasks.serve(handle)
 
 
 def show(tasks: quorate.blocking.WorkQueue) -> None:
@@ -71,5 +70,5 @@ if __name__ == "__main__":
                 tasks.submit_many(str(file.absolute()) for file in options.files)
             else:
                 show(tasks)
-        except KeyboardInterrupt:  # The file that was under way is free for another worker at once.
+        except KeyboardInterrupt:  # The file that was under way returns to the queue.
             raise SystemExit(130) from None

@@ -33,32 +33,22 @@ async def make(picture: str, progress: quorate.Map, id: int) -> None:
         await asyncio.sleep(0.5)
 
 
-async def handle(task: quorate.Task, progress: quorate.Map) -> None:
-    """Works on one task. No error leaves this function, because it would end the worker."""
-    try:
-        async with task:  # Completes the task, unless the block has failed it.
-            try:
-                await make(task.value, progress, task.id)
-                print("made", task.value, flush=True)
-            except ValueError as error:
-                print(f"attempt {task.attempt}: {error}", flush=True)
-                await progress.put(task.id, {"picture": task.value, "error": str(error)}, ttl=DAY_S)
-                await task.fail(retry_in=2.0 ** (task.attempt - 1))
-    except quorate.SessionLost:
-        print("was cut off; another worker may make", task.value, flush=True)
-    except Exception as error:  # The block has failed the attempt.
-        print(f"attempt {task.attempt}: {error!r}", flush=True)
-
-
 async def work(jobs: quorate.WorkQueue, progress: quorate.Map) -> None:
     """Works on several tasks at once, until the program gets SIGTERM or Ctrl-C."""
-    tasks = jobs.work(AT_ONCE)
+
+    async def handle(task: quorate.Task) -> None:
+        try:
+            await make(task.value, progress, task.id)
+        except ValueError as error:
+            await progress.put(task.id, {"picture": task.value, "error": str(error)}, ttl=DAY_S)
+            raise  # The error is logged, and the task is tried again.
+        print("made", task.value, flush=True)
+
+    stop = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
-        asyncio.get_running_loop().add_signal_handler(number, tasks.close)
+        asyncio.get_running_loop().add_signal_handler(number, stop.set)
     print("ready", flush=True)
-    async with asyncio.TaskGroup() as group:  # Waits for the tasks that are under way.
-        async for task in tasks:
-            group.create_task(handle(task, progress))
+    await jobs.serve(handle, concurrency=AT_ONCE, until=stop.wait)
 
 
 async def show(jobs: quorate.WorkQueue, progress: quorate.Map) -> None:
