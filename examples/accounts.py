@@ -23,7 +23,7 @@ import quorate
 from quorate import step
 
 DEPOSITS_MAX = 4
-WINDOW_S = 600
+PERIOD_S = 3600
 
 
 @dataclass
@@ -45,8 +45,7 @@ class AccountV2:
 
 async def book(client: quorate.Client, kind: type, user: str, amount: int) -> str:
     """Adds to the user's account, whose class is ``kind``. Returns the answer for the caller."""
-    # The first deposit starts the window, and later ones do not extend it.
-    if await client.map("deposits").increment(user, ttl=WINDOW_S, keep_lifetime=True) > DEPOSITS_MAX:
+    if not await client.rate_limit("deposit rate", rate=DEPOSITS_MAX, per=PERIOD_S).try_acquire(user):
         return "too many deposits"
     accounts: quorate.Map = client.map("accounts", type=kind)
     try:

@@ -1,10 +1,9 @@
-"""A rate limit: all hosts together start at most five calls of a service in any second.
+"""A rate limit: all hosts together start five calls of a service a second, at even intervals.
 
     make dev                                     # in another terminal
     .venv/bin/python examples/rate_limit.py & .venv/bin/python examples/rate_limit.py
 
-There are five permits. A call takes one when it begins, and returns it a second later, however long the call
-takes. If a host dies, its permits are free after the session timeout.
+The cluster keeps the count, so a program that restarts gets no new allowance.
 """
 
 from __future__ import annotations
@@ -17,23 +16,16 @@ import trio
 
 import quorate
 
-PERMITS = 5
+RATE = 5
 PERIOD_S = 1.0
 
 
-async def give_back(permit: quorate.Permit) -> None:
-    """Returns a permit after the period."""
-    await trio.sleep(PERIOD_S)
-    await permit.release()
-
-
 async def main(url: str, calls: int) -> None:
-    async with quorate.connect(url) as client, trio.open_nursery() as nursery:
-        limit = client.semaphore("calls of the service", permits=PERMITS)
+    async with quorate.connect(url) as client:
+        limit = client.rate_limit("outgoing calls", rate=RATE, per=PERIOD_S, burst=1)
         for number in range(1, calls + 1):
-            permit = await limit.acquire()
+            await limit.acquire("weather service")
             print(f"{datetime.now().time()} pid {os.getpid()} begins call {number}", flush=True)  # the call
-            nursery.start_soon(give_back, permit)
 
 
 if __name__ == "__main__":

@@ -82,8 +82,8 @@ TYPES: Final = (
     PrimitiveType(
         "work_queue",
         "Work queues: tasks that workers complete, with retries and dead letters.",
-        ("Task", "TaskInfo", "Work", "WorkLimits", "WorkStats"),
-        features="With priorities, delays, retries and dead letters.",
+        ("LaneStats", "Task", "TaskFailed", "TaskInfo", "Work", "WorkLimits", "WorkStats"),
+        features="With priorities, lanes, delays, retries, results and dead letters.",
     ),
     PrimitiveType(
         "semaphore",

@@ -111,6 +111,8 @@ from quorate.primitives.types.map.handle import Map as Map
 from quorate.primitives.types.multimap.handle import Multimap as Multimap
 from quorate.primitives.types.queue.handle import Queue as Queue
 from quorate.primitives.types.queue.handle import QueueFull as QueueFull
+from quorate.primitives.types.rate_limit.handle import RateDecision as RateDecision
+from quorate.primitives.types.rate_limit.handle import RateLimit as RateLimit
 from quorate.primitives.types.read_write_lock.handle import ReadGrant as ReadGrant
 from quorate.primitives.types.read_write_lock.handle import ReadLock as ReadLock
 from quorate.primitives.types.read_write_lock.handle import ReadWriteHolder as ReadWriteHolder
@@ -130,7 +132,9 @@ from quorate.primitives.types.tree.handle import HasChildren as HasChildren
 from quorate.primitives.types.tree.handle import NoParent as NoParent
 from quorate.primitives.types.tree.handle import Tree as Tree
 from quorate.primitives.types.value.handle import Value as Value
+from quorate.primitives.types.work_queue.handle import LaneStats as LaneStats
 from quorate.primitives.types.work_queue.handle import Task as Task
+from quorate.primitives.types.work_queue.handle import TaskFailed as TaskFailed
 from quorate.primitives.types.work_queue.handle import TaskInfo as TaskInfo
 from quorate.primitives.types.work_queue.handle import Work as Work
 from quorate.primitives.types.work_queue.handle import WorkLimits as WorkLimits

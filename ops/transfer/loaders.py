@@ -30,6 +30,7 @@ from quorate.primitives.types.machine import machine as machines
 from quorate.primitives.types.map import machine as maps
 from quorate.primitives.types.multimap import machine as multimap
 from quorate.primitives.types.queue import machine as queue
+from quorate.primitives.types.rate_limit import machine as rate_limit
 from quorate.primitives.types.semaphore import machine as semaphore
 from quorate.primitives.types.set import machine as sets
 from quorate.primitives.types.tree import machine as tree
@@ -100,6 +101,7 @@ def parse_plan(fields: Fields) -> Plan:
         "partitions", int, PARTITIONS_DEFAULT if type_spec.partitioned and not together else 0
     )
     plan = Plan(make_full_name(together, fields.take("primitive", str)), type_name, handle.TYPE, partitions)
+    plan.level = type_spec.level
     if type_spec.has_class:
         plan.config = fields.data(handle.SETTING)
     if type_spec.has_capacity:
@@ -176,6 +178,11 @@ def _load_counter_map(plan: Plan, fields: Fields) -> Entry:
 def _load_multimap(plan: Plan, fields: Fields) -> Entry:
     key, value = fields.key(), fields.value()
     return Entry([Write(multimap.Op.PUT, [key, len(value)], value)], key)
+
+
+def _load_rate_limit(plan: Plan, fields: Fields) -> Entry:
+    key = fields.key()
+    return Entry([Write(rate_limit.Op.LOAD, [key, fields.take_ttl_ms()])], key)
 
 
 def _load_tree(plan: Plan, fields: Fields) -> Entry:
@@ -303,6 +310,7 @@ LOADERS: Final[dict[str, Callable[[Plan, Fields], Entry]]] = {
     "value": _load_value,
     "counter_map": _load_counter_map,
     "multimap": _load_multimap,
+    "rate_limit": _load_rate_limit,
     "tree": _load_tree,
     "queue": _load_queue,
     "list": partial(_load_by_append, lists.Op.APPEND),

@@ -26,15 +26,18 @@ from quorate.primitives.types.log.handle import KEEP, LogEntry, LogInfo
 from quorate.primitives.types.machine.handle import FailedCall
 from quorate.primitives.types.map.handle import _ANY_VALUE, Added, Entry
 from quorate.primitives.types.map.handle_cached import CachedMap
+from quorate.primitives.types.rate_limit.handle import RateDecision
 from quorate.primitives.types.read_write_lock.handle import ReadWriteHolder
 from quorate.primitives.types.semaphore.handle import PermitCounts, PermitHolder
-from quorate.primitives.types.work_queue.handle import TaskInfo, WorkLimits, WorkStats
 from quorate.primitives.types.work_queue.handle_failures import DEFAULT_BLOCK_PAUSE, DEFAULT_FAIL_PAUSE
+from quorate.primitives.types.work_queue.handle_limits import WorkLimits
+from quorate.primitives.types.work_queue.handle_records import LaneStats, TaskInfo, WorkStats
 from quorate.primitives.wire import codec
 from quorate.primitives.wire.codec import Key
 from quorate.primitives.wire.durations import Duration
 from quorate.primitives.wire.position import Position
 from quorate.router.blocking.remote import Acquirer, ClientBase, Entering, Held, Items, Remote, Watch
+from quorate.router.blocking.serving import Serving
 from quorate.router.blocking.transacting import (
     CounterOf,
     MapOf,
@@ -51,9 +54,9 @@ __all__ = [
     "Acquirer", "Barrier", "Client", "Counter", "CounterMap", "Election", "Entering", "Etcd", "Fence",
     "Grant", "Group", "Handle", "Held", "HeldLocks", "IdGenerator", "Items", "KeyGrant", "KeyLock",
     "KeyedHandle", "Kv", "KvLease", "Latch", "List", "Lock", "Locks", "Log", "Machine", "Map",
-    "Membership", "Multimap", "Permit", "Queue", "ReadGrant", "ReadLock", "ReadWriteLock", "Registration",
-    "Round", "Semaphore", "Session", "Set", "SortedMap", "SortedSet", "Task", "Term", "Together",
-    "Transaction", "Tree", "Value", "Watch", "Work", "WorkQueue", "WriteGrant", "WriteLock",
+    "Membership", "Multimap", "Permit", "Queue", "RateLimit", "ReadGrant", "ReadLock", "ReadWriteLock",
+    "Registration", "Round", "Semaphore", "Session", "Set", "SortedMap", "SortedSet", "Task", "Term",
+    "Together", "Transaction", "Tree", "Value", "Watch", "Work", "WorkQueue", "WriteGrant", "WriteLock",
 ]
 
 
@@ -203,6 +206,17 @@ class TypedOpeners(Remote):
         """The id generator ``name``; see :class:`IdGenerator`."""
         return self._open("id_generator", name, namespace=namespace, block=block, read=read)
 
+    def rate_limit(
+        self, name: str, *, namespace: str | None = None, rate: int | None = None, per: Duration = 1.0,
+        burst: int | None = None, partitions: int | None = None, pinned: bool = False,
+        read: ReadLevel = LINEARIZABLE
+    ) -> RateLimit:
+        """The rate limit ``name``; see :class:`RateLimit`."""
+        return self._open(
+            "rate_limit", name, namespace=namespace, rate=rate, per=per, burst=burst, partitions=partitions,
+            pinned=pinned, read=read
+        )
+
     def log(
         self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
         read: ReadLevel = LINEARIZABLE
@@ -298,20 +312,26 @@ class Client(Openers, ClientBase):
         """
         return self._open("locks", *names, namespace=namespace, delay=delay)
 
-    def every(self, name: str, period: Duration, *, timeout: Duration | None = None) -> Items[datetime]:
+    def every(
+        self, name: str, period: Duration, *, offset: Duration = 0, timeout: Duration | None = None
+    ) -> Items[datetime]:
         """Runs a periodic job on one of several programs. Run this loop in every program. Each period is
         given to at most one of the programs that use this ``name``. The loop yields the start time, in
         UTC, of each period that this program gets. No start time comes twice, even if ``period`` changes.
 
-        Periods are aligned to Unix time, by each host's own clock. A new loop can get the current period, if
-        no program has claimed it yet. A period is skipped if no program asks for it, or if the cluster is
-        down. If a program dies during its period, no other program gets that period. A slow run does not keep
-        another program from starting the next period.
+        Periods are aligned to Unix time, by each host's own clock. ``offset`` makes each period start that
+        much later: a daily job with an offset of three hours runs at 03:00 UTC, and weeks begin on Thursday.
+        A new offset moves the periods, and repeats none. So that job still runs once on the day of the
+        change, and a second run each day needs another ``name``.
+
+        A new loop can get the current period, if no program has claimed it yet. A period is skipped if no
+        program asks for it, or if the cluster is down. If a program dies during its period, no other program
+        gets that period. A slow run does not keep another program from starting the next period.
 
         The loop outlasts outages and lost sessions, whatever ``call_timeout`` is. The cluster remembers the
         periods in a map called ``name``.
         """
-        return self._iterate(timeout, "every", name, period)
+        return self._iterate(timeout, "every", name, period, offset=offset)
 
     def exists(self, name: str, *, namespace: str | None = None, timeout: Duration | None = None) -> bool:
         """Whether a primitive of this name exists, whatever its type. A primitive that is being deleted still
@@ -683,8 +703,7 @@ class Map(KeyedHandle[V], MapOf[V]):
         value is not an int, and OverflowRefused if the sum is beyond 64 bits; then nothing changes.
 
         Without ``ttl`` or ``session``, the entry keeps its expiry or session. Each call with ``ttl`` restarts
-        the time to live. For a rate limit, add ``keep_lifetime``: then the time to live is set only by the
-        call that creates the entry.
+        the time to live. With ``keep_lifetime``, only the call that creates the entry sets it.
         """
         return self._call(
             timeout, "increment", key, n, create=create, ttl=ttl, session=session,
@@ -1622,7 +1641,7 @@ class List(Handle, Generic[V]):
         )
 
 
-class WorkQueue(Handle, Generic[V]):
+class WorkQueue(Serving, Handle, Generic[V]):
     """A work queue, which distributes tasks to workers. Each task is assigned to one worker at a time, until
     a worker completes it.
 
@@ -1635,7 +1654,8 @@ class WorkQueue(Handle, Generic[V]):
     Workers get tasks with a higher ``priority`` first, and those of equal priority in the order in which they
     were submitted. A task that is returned takes its old place. A task that keeps failing moves behind the
     ready tasks of the same priority. From its third attempt on, that happens whenever its retry delay or its
-    timeout ends. It also happens after the task has lost ten workers.
+    timeout ends. It also happens after the task has lost ten workers. A task's ``lane`` and ``sequence``
+    change this order: see :meth:`submit`.
 
     ``attempts`` (at least 1) limits how often a task may fail, if it is given when the queue is created.
     After that many failures, the task becomes a dead letter: :meth:`dead_letters` lists them, and
@@ -1645,7 +1665,8 @@ class WorkQueue(Handle, Generic[V]):
 
     An attempt does not count as failed if its worker is stopped, killed or partitioned. But a task may crash
     its workers: if ``attempts`` is given, a task that has lost 10 workers is a dead letter, too, and its
-    ``reason`` says so.
+    ``reason`` says so. So that it takes no other task with it, a worker gets only a few tasks at a time that
+    have lost several workers, and after five losses only one.
 
     A task can be any value that a map accepts. Every call waits for the cluster and raises ``QuorateError``
     if that fails. ``read`` sets the consistency level of a read; the default is the handle's.
@@ -1674,7 +1695,8 @@ class WorkQueue(Handle, Generic[V]):
 
     def submit(
         self, value: V, *, priority: int = 0, delay: Duration = 0.0, ttl: Duration | None = None,
-        key: str | None = None, timeout: Duration | None = None
+        key: str | None = None, lane: str | None = None, sequence: str | None = None,
+        keep_result: Duration | None = None, timeout: Duration | None = None
     ) -> int:
         """Adds a task and returns its id. The task becomes available to workers after ``delay`` seconds. Time
         during which the cluster is down does not count toward the delay.
@@ -1684,20 +1706,63 @@ class WorkQueue(Handle, Generic[V]):
         its expiry time. An assigned task and a dead letter do not expire. If an assigned task returns to the
         queue after its expiry time, it is removed.
 
-        While a task with the same ``key`` is ready, delayed or assigned, the call changes nothing, and
-        returns that task's id. The key is free again once the task is completed, removed, expired or dead.
+        Within a priority, each ``lane`` that has a ready task gets a turn in rotation. Tasks without a lane
+        form one lane. :meth:`set_lane_limits` limits each lane.
+
+        The tasks of a ``sequence`` run one at a time, in the order of their submission, whatever their lanes
+        and priorities. The first one blocks the others until it is completed, removed, expired or dead. The
+        names of lanes and sequences have up to 255 bytes.
+
+        While a task with the same ``key`` waits, the call adds nothing, and returns that task's id. If that
+        task is running, the call adds one task, which waits for it as in a sequence.
+
+        With ``keep_result``, the queue keeps the task's outcome for that many seconds after its end, for
+        :meth:`result`. A duplicate of a waiting task can lengthen that time.
         """
-        return self._call(timeout, "submit", value, priority=priority, delay=delay, ttl=ttl, key=key)
+        return self._call(
+            timeout, "submit", value, priority=priority, delay=delay, ttl=ttl, key=key, lane=lane,
+            sequence=sequence, keep_result=keep_result
+        )
 
     def submit_many(
         self, values: Iterable[V], *, priority: int = 0, delay: Duration = 0.0, ttl: Duration | None = None,
+        lane: str | None = None, sequence: str | None = None, keep_result: Duration | None = None,
         timeout: Duration | None = None
     ) -> list[int]:
         """Adds a task for each value and returns their ids. The tasks are sent in commands of up to 200 tasks
-        and 1 MiB. Each command is atomic.
+        and 1 MiB. Each command is atomic. The options are those of :meth:`submit`.
         """
         return self._call(
-            timeout, "submit_many", self._copy_iterable(values), priority=priority, delay=delay, ttl=ttl
+            timeout, "submit_many", self._copy_iterable(values), priority=priority, delay=delay, ttl=ttl,
+            lane=lane, sequence=sequence, keep_result=keep_result
+        )
+
+    def serve(
+        self, handler: Callable[[Task[V]], object], *, concurrency: int = 1,
+        until: Callable[[], object] | None = None, limit: Duration | None = None,
+        retry_in: Duration | None = DEFAULT_BLOCK_PAUSE, retry_max: Duration | None = None,
+        timeout: Duration | None = None
+    ) -> None:
+        """Runs ``handler(task)`` for each task, for up to ``concurrency`` tasks at once. The handler is the
+        task's block, as in ``with task``. If it returns, the task is completed, with the returned value
+        as its result. If it raises an ``Exception``, that is logged and the attempt fails. It may also
+        finish the task itself. The other options are those of :meth:`take`.
+
+        When ``until()`` returns, as in ``until=stop.wait``, running handlers finish, and then the call
+        returns. If the call is cancelled, so are the handlers, and their tasks return to the queue without
+        using an attempt. The call outlasts outages and lost sessions.
+
+        A blocking client calls ``handler`` and ``until`` in other threads, which it cannot cancel. It sets
+        ``task.lost`` instead, and keeps the task until the handler has ended.
+
+        Tasks are taken and completed in batches, so the tasks of a worker's last moments run again if it
+        dies. From a backlog, the worker takes as many tasks ahead as it will start in 20 ms, and returns
+        those that have not started after 0.1 s. An urgent task waits behind them. The worker takes nothing
+        ahead while the queue has a limit, once it has seen a lane, or before ``quorate cluster upgrade``.
+        """
+        return self._serve(
+            timeout, "serve", handler, concurrency=concurrency, until=until, limit=limit, retry_in=retry_in,
+            retry_max=retry_max
         )
 
     def work(
@@ -1709,8 +1774,11 @@ class WorkQueue(Handle, Generic[V]):
         several tasks at once, run each task's block in a task group. A task that is lost, removed or past
         its timeout counts toward ``n`` only while its block runs.
 
+        While the loop has unfinished tasks, one take fills all free slots. Tasks that the loop does not ask
+        for within 0.1 s return to the queue.
+
         An error in a task's block ends the loop, too. Catch it around the block, so that one bad task does
-        not stop the worker.
+        not stop the worker. Most workers are simpler with :meth:`serve`.
 
         The arguments are those of :meth:`take`. The loop survives outages and lost sessions. It also survives
         a delay in renewing the client's access token.
@@ -1726,9 +1794,9 @@ class WorkQueue(Handle, Generic[V]):
         After ``limit`` seconds another worker gets the task, even if this one is alive, unless the task is
         finished or :meth:`Task.extend` was called. Use ``limit`` for work that may hang. ``retry_in`` is for
         blocks that raise an error: the task is tried again after this many seconds, or becomes a dead letter
-        if ``retry_in`` is None. In Python, ``retry_max`` lets that pause double with each attempt, up to that
-        many seconds. If neither ``retry_in`` nor ``retry_max`` is given in Python, the pause is one second.
-        After the tenth attempt, that default pause doubles each time, up to a minute.
+        if ``retry_in`` is None. In Python, the default pause starts at one second and doubles with each
+        failure, up to a minute. ``retry_max`` sets that maximum, and lets a given ``retry_in`` double too.
+        Such growing pauses are shortened by up to a quarter at random.
 
         Raises SessionLost if the lease is lost while waiting, and Overloaded if too many workers wait. A
         cancelled call leaves the queue as it was. Cancelling may take up to a second.
@@ -1739,8 +1807,8 @@ class WorkQueue(Handle, Generic[V]):
         self, *, limit: Duration | None = None, retry_in: Duration | None = DEFAULT_BLOCK_PAUSE,
         retry_max: Duration | None = None, timeout: Duration | None = None
     ) -> Task[V] | None:
-        """Takes a task without waiting. Returns None if no task is ready, if other workers wait, or if the
-        queue's limits permit none. The arguments are those of :meth:`take`.
+        """Takes a task without waiting. Returns None if no task is ready, if other workers wait, or if a
+        pause or the limits permit none. The arguments are those of :meth:`take`.
         """
         return self._obtain(timeout, "try_take", limit=limit, retry_in=retry_in, retry_max=retry_max)
 
@@ -1753,12 +1821,15 @@ class WorkQueue(Handle, Generic[V]):
         """
         return self._obtain(timeout, "take_many", n, limit=limit, retry_in=retry_in, retry_max=retry_max)
 
-    def complete_many(self, tasks: Iterable[Task[V]], *, timeout: Duration | None = None) -> list[bool]:
+    def complete_many(
+        self, tasks: Iterable[Task[V]], results: Iterable[Any] | None = None, *,
+        timeout: Duration | None = None
+    ) -> list[bool]:
         """Completes tasks that this client took from this queue, up to 100 in one round trip. Returns for
         each task whether it was completed; see :meth:`Task.complete`. Raises ValueError for a task of
-        another queue or client.
+        another queue or client. In Python, ``results`` may have a result for each task.
         """
-        return self._call(timeout, "complete_many", self._unwrap_all(tasks))
+        return self._call(timeout, "complete_many", self._unwrap_all(tasks), self._copy_iterable(results))
 
     def configure(self, *, attempts: int | None, timeout: Duration | None = None) -> None:
         """Changes how often a task may fail, for all clients. 0 or None means no limit. The limit applies to
@@ -1769,16 +1840,15 @@ class WorkQueue(Handle, Generic[V]):
         return self._call(timeout, "configure", attempts=attempts)
 
     def set_limits(
-        self, *, rate: int | None = None, per: Duration = 1.0, burst: int | None = None,
-        running: int | None = None, timeout: Duration | None = None
+        self, *, rate: int | None = KEEP, per: Duration = 1.0, burst: int | None = None,
+        running: int | None = KEEP, timeout: Duration | None = None
     ) -> None:
-        """Limits how many tasks all workers together get from now on. Replaces the previous limits. None
-        means no limit.
+        """Limits how many tasks all workers together get from now on. A limit that the call does not name
+        stays as it is, and None removes one.
 
-        - ``rate`` tasks start in ``per`` seconds, at even intervals. Each attempt counts. After a pause,
+        - ``rate`` tasks start in ``per`` seconds, at even intervals. Each attempt counts. After an idle time,
           ``burst`` tasks may start together: by default one, plus as many as the rate allows in 50 ms.
-        - Workers have at most ``running`` tasks at once. 0 pauses the queue. Workers keep the tasks that they
-          already have.
+        - Workers have at most ``running`` tasks at once. They keep the tasks that they already have.
 
         Setting the same rate again does not reset the rate limiter, so every worker may call this method at
         startup.
@@ -1792,15 +1862,63 @@ class WorkQueue(Handle, Generic[V]):
         """Returns the queue's limits, as set by :meth:`set_limits`."""
         return self._call(timeout, "limits", read=read)
 
+    def set_lane_limits(
+        self, lane: str | None = None, *, rate: int | None = KEEP, per: Duration = 1.0,
+        burst: int | None = None, running: int | None = KEEP, timeout: Duration | None = None
+    ) -> None:
+        """Like :meth:`set_limits`, but limits each lane separately, also that of the tasks without a lane. A
+        lane at its limit delays no other.
+
+        With ``lane``, the call sets that lane's own limits, which replace the general ones. Where it has no
+        ``rate`` or no ``running`` of its own, the general one applies. ``running=0`` stops a lane.
+        """
+        return self._call(timeout, "set_lane_limits", lane, rate=rate, per=per, burst=burst, running=running)
+
+    def lane_limits(
+        self, lane: str | None = None, *, read: ReadLevel | None = None, timeout: Duration | None = None
+    ) -> WorkLimits:
+        """Returns the limits that apply to a lane. Without ``lane``, returns the general ones."""
+        return self._call(timeout, "lane_limits", lane, read=read)
+
+    def busiest_lanes(
+        self, n: int = 10, *, read: ReadLevel | None = None, timeout: Duration | None = None
+    ) -> list[LaneStats]:
+        """Returns the ``n`` named lanes that have the most tasks, without counting dead letters. It takes one
+        round trip for each 1,000 lanes of the queue.
+        """
+        return self._call(timeout, "busiest_lanes", n, read=read)
+
+    def pause(self, *, timeout: Duration | None = None) -> None:
+        """Gives workers no further task until :meth:`resume`. They keep the tasks that they have.
+        Submissions, delays and times to live go on, and the limits stay.
+        """
+        return self._call(timeout, "pause")
+
+    def resume(self, *, timeout: Duration | None = None) -> None:
+        """Ends a :meth:`pause`."""
+        return self._call(timeout, "resume")
+
+    def result(self, id: int, *, timeout: Duration | None = None) -> Any:
+        """Waits until a task that was submitted with ``keep_result`` is completed, and returns its result.
+        Any number of clients may wait.
+
+        Raises TaskFailed if the task is a dead letter, has expired or was removed. Raises KeyError at once if
+        the id is unknown, if the task has no ``keep_result``, or if that time is over.
+        """
+        return self._call(timeout, "result", id)
+
     def retry(self, id: int, *, timeout: Duration | None = None) -> bool:
         """Makes a dead letter or a delayed task ready at once. The task's attempt count is reset, and its
-        time to live is removed. Returns False if the task is neither dead nor delayed.
+        time to live is removed. A dead letter goes to the end of its sequence, and behind the tasks that
+        have its key. Returns False if the task is neither dead nor delayed.
         """
         return self._call(timeout, "retry", id)
 
     def remove(self, id: int, *, timeout: Duration | None = None) -> bool:
-        """Removes a task in any state. A worker that has it cannot complete it any more, but is not
-        interrupted. Returns False if there is no such task.
+        """Removes a task in any state. Returns False if there is no such task.
+
+        A worker that has the task loses it: see :class:`Task`. Until that worker has let go, the task still
+        counts as assigned, also for the limits, and blocks its sequence and its key.
         """
         return self._call(timeout, "remove", id)
 
@@ -1813,7 +1931,7 @@ class WorkQueue(Handle, Generic[V]):
         return self._call(timeout, "get", id, read=read)
 
     def stats(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> WorkStats:
-        """Returns the numbers of tasks by state, and of waiting workers."""
+        """Returns the numbers of tasks by state and of waiting workers, and whether the queue is paused."""
         return self._call(timeout, "stats", read=read)
 
     def size(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int:
@@ -1821,10 +1939,11 @@ class WorkQueue(Handle, Generic[V]):
         return self._call(timeout, "size", read=read)
 
     def clear(self, *, waiting_only: bool = False, timeout: Duration | None = None) -> int | None:
-        """Removes all tasks at once, also those that workers have, and the dead letters. Returns None.
+        """Removes all tasks at once, also those that workers have, and the dead letters. Returns None. It
+        interrupts no worker, and keeps the results of earlier tasks.
 
-        With ``waiting_only`` it removes only ready and delayed tasks, and returns their number. That takes
-        one round trip per 100 tasks. Workers may take some of those tasks meanwhile, and tasks that are
+        With ``waiting_only`` it removes only ready, delayed and blocked tasks, and returns their number. That
+        takes one round trip per 100 tasks. Workers may take some of those tasks meanwhile, and tasks that are
         submitted meanwhile stay.
         """
         return self._call(timeout, "clear", waiting_only=waiting_only)
@@ -2940,6 +3059,65 @@ class IdGenerator(Handle):
         return self._call(timeout, "last", read=read)
 
 
+class RateLimit(Handle):
+    """Limits how often calls pass for each key, among all clients.
+
+    A key regains ``rate`` in ``per`` seconds, evenly, and saves up at most ``burst``, which is ``rate`` by
+    default. So in any time t, calls with a total cost of at most ``burst + rate * t / per`` pass for a key,
+    also across restarts and failovers. A call that is refused, or cancelled while it waits, uses nothing up.
+
+    The rate belongs to the handle, so a deploy can change it. Handles with different rates share a key's
+    time: a call uses up ``cost / rate`` of its own ``per``. No handle exceeds its own limit, and the calls of
+    a slow handle delay those of a fast one.
+
+    Keys are str, bytes or int, like those of a map. A key takes no space once it has its whole burst again. A
+    rate limit has 16 partitions by default. When you create it, ``partitions`` sets another count (1 to
+    1,024), and ``pinned`` gives it a single partition.
+
+    A full disk or quota refuses calls only if the limit needs more than a minute to regain its burst.
+
+    <!-- runnable -->
+    ```python
+    import quorate.blocking
+
+    def main():
+        with quorate.blocking.connect("quorate://127.0.0.1:7400") as client:
+            tokens = client.rate_limit("documented tokens", rate=5000, per=86_400)
+            tokens.reset("acme")
+            tokens.acquire("acme", cost=4000)
+            decision = tokens.try_acquire("acme", cost=4000)
+            assert not decision and decision.retry_after > 3600
+
+    main()
+    ```
+    """
+
+    def acquire(self, key: Key, *, cost: int = 1, timeout: Duration | None = None) -> None:
+        """Waits until ``cost`` may pass for ``key``, and uses it up. The calls for a key pass in the order of
+        their arrival, so small costs do not starve a large one.
+
+        Raises ValueError if ``cost`` exceeds the burst, SessionLost if the lease is lost while waiting, and
+        Overloaded if too many calls wait. A call that is cancelled just as it passes still counts.
+        """
+        return self._call(timeout, "acquire", key, cost=cost)
+
+    def try_acquire(self, key: Key, *, cost: int = 1, timeout: Duration | None = None) -> RateDecision:
+        """Uses up ``cost`` if it may pass for ``key`` now, and returns the decision. It does not overtake
+        calls that wait. Raises ValueError if ``cost`` exceeds the burst.
+        """
+        return self._call(timeout, "try_acquire", key, cost=cost)
+
+    def reset(self, key: Key, *, timeout: Duration | None = None) -> None:
+        """Gives ``key`` its whole burst again. Calls that wait use it first."""
+        return self._call(timeout, "reset", key)
+
+    def size(self, *, read: ReadLevel | None = None, timeout: Duration | None = None) -> int:
+        """Returns the number of keys in use. A key counts for up to a second after it has regained its burst.
+        The partitions are counted separately, not atomically.
+        """
+        return self._call(timeout, "size", read=read)
+
+
 class Log(Handle, Generic[V]):
     """An append-only sequence of entries, which all clients can read any number of times.
 
@@ -4004,8 +4182,12 @@ class Task(Held, Generic[V]):
 
     If the call that took the task had to wait, the client does not know exactly when the timeout began. It
     assumes that the answer took at most a tenth of the timeout to arrive. After :meth:`extend`, no such
-    estimate is needed. If the task is removed or its queue is cleared, no other worker gets the task. This
-    worker learns of the removal when it finishes or extends the task.
+    estimate is needed.
+
+    If the task is removed, it is lost within about a second: its block is cancelled and SessionLost raised.
+    The queue counts the task as running until the block has ended. Without a block, that lasts until the
+    worker finishes the task, or at most for the session timeout. If the queue is cleared, the worker learns
+    that only when it finishes or extends the task.
 
     An error that looks like a shutdown uses no attempt, so its task can stop one worker after another.
     Such errors are ``sys.exit(0)`` and your own subclasses of ``BaseException``. Catch these errors
@@ -4026,6 +4208,33 @@ class Task(Held, Generic[V]):
         return self._resolve().attempt
 
     @property
+    def failures(self) -> int:
+        """How many earlier attempts have failed or timed out. Attempts whose worker was lost do not count."""
+        return self._resolve().failures
+
+    @property
+    def lane(self) -> str:
+        """The lane that the task was submitted with; empty if it has none."""
+        return self._resolve().lane
+
+    @property
+    def sequence(self) -> str:
+        """The sequence that the task was submitted with; empty if it has none."""
+        return self._resolve().sequence
+
+    @property
+    def keeps_result(self) -> bool:
+        """Whether the queue keeps the task's result."""
+        return self._resolve().keeps_result
+
+    @property
+    def is_limited(self) -> bool:
+        """Whether the queue or any of its lanes had a limit when the task was taken. If so, a worker should
+        take only tasks that it can start at once. It is always true until ``quorate cluster upgrade``.
+        """
+        return self._resolve().is_limited
+
+    @property
     def priority(self) -> int:
         """The priority that the task was submitted with."""
         return self._resolve().priority
@@ -4044,9 +4253,21 @@ class Task(Held, Generic[V]):
         """
         return self._resolve().state
 
-    def complete(self, *, timeout: Duration | None = None) -> bool:
-        """Removes the task from the queue. Returns False if the worker does not have it any more."""
-        return self._call(timeout, "complete")
+    def complete(self, result: Any = None, *, timeout: Duration | None = None) -> bool:
+        """Removes the task from the queue. Returns False if the worker does not have it any more.
+
+        If the task was submitted with ``keep_result``, the queue keeps ``result`` for
+        :meth:`WorkQueue.result`. Otherwise ``result`` is ignored.
+        """
+        return self._call(timeout, "complete", result)
+
+    def release(self, *, delay: Duration = 0.0, timeout: Duration | None = None) -> bool:
+        """Returns the task to its place in the queue, without using an attempt. Workers get it again after
+        ``delay`` seconds. Returns False if the worker does not have it any more.
+
+        If the call is cancelled, the release continues in the background.
+        """
+        return self._call(timeout, "release", delay=delay)
 
     def fail(
         self, retry_in: Duration | None = DEFAULT_FAIL_PAUSE, *, error: str = "",

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from quorate.primitives.types.map.handle import Map
     from quorate.primitives.types.multimap.handle import Multimap
     from quorate.primitives.types.queue.handle import Queue
+    from quorate.primitives.types.rate_limit.handle import RateLimit
     from quorate.primitives.types.read_write_lock.handle import ReadWriteLock
     from quorate.primitives.types.semaphore.handle import Semaphore
     from quorate.primitives.types.set.handle import Set
@@ -218,6 +219,20 @@ class TypedOpeners:
         """The id generator ``name``; see :class:`~quorate.IdGenerator`."""
         return cast(
             "IdGenerator", self.open("id_generator", name, namespace=namespace, block=block, read=read)
+        )
+
+    def rate_limit(
+        self, name: str, *, namespace: str | None = None, rate: int | None = None, per: Duration = 1.0,
+        burst: int | None = None, partitions: int | None = None, pinned: bool = False,
+        read: ReadLevel = LINEARIZABLE
+    ) -> RateLimit:
+        """The rate limit ``name``; see :class:`~quorate.RateLimit`."""
+        return cast(
+            "RateLimit",
+            self.open(
+                "rate_limit", name, namespace=namespace, rate=rate, per=per, burst=burst,
+                partitions=partitions, pinned=pinned, read=read
+            )
         )
 
     def log(

@@ -207,17 +207,14 @@ def test_a_follower_of_events_goes_on_where_a_killed_one_stopped(
             assert two.line() == "mailer handles event 1: order 2"
 
 
-def test_no_second_has_more_than_five_calls_of_two_programs(quorate_url: str) -> None:
+def test_two_programs_share_one_rate(quorate_url: str) -> None:
+    began = datetime.now()
     with (
         example(quorate_url, "rate_limit", "--calls", "6") as one,
         example(quorate_url, "rate_limit", "--calls", "6") as two,
     ):
-        begun = sorted(
-            datetime.strptime(running.line().split()[0], "%H:%M:%S.%f")
-            for running in (one, two)
-            for _ in range(6)
-        )
-    assert all(later - early >= timedelta(seconds=1) for early, later in zip(begun, begun[5:], strict=False))
+        assert all("begins call" in running.line() for running in (one, two) for _ in range(6))
+    assert datetime.now() - began >= timedelta(seconds=2), "11 intervals of 0.2 s"
 
 
 def test_one_of_two_processes_computes_a_result_that_both_share(quorate_url: str) -> None:

@@ -152,7 +152,7 @@ def test_threads_get_periods_and_pass_timedeltas(node):
         client.map("m").put("k", 1, ttl=3600 * second, timeout=60 * second)
         assert 3000 < client.map("m").ttl("k", read=quorate.Stale(0 * second)) <= 3600
         jobs = client.work_queue("jobs")
-        jobs.set_limits(per=second)
+        jobs.set_limits(rate=1000, per=second)
         assert (
             jobs.submit(1, ttl=60 * second, key="a")
             == client.transact(quorate.step(jobs.submit, 2, key="a"))[0]

@@ -94,7 +94,7 @@ async def test_beyond_the_bound_the_urgent_queues_stay_and_the_rest_is_counted(t
     async with serve(tmp_path) as (page, client):
         async with trio.open_nursery() as nursery:
             for number in range(2 * MEASURED_MAX + 100):
-                nursery.start_soon(client.work_queue(f"idle {number}").set_limits)
+                nursery.start_soon(client.work_queue(f"idle {number}").resume)
         await client.work_queue("late").submit(1)
         await client.work_queue("poisoned", attempts=1).submit(1)
         await (await client.work_queue("poisoned").take()).fail()

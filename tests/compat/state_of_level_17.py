@@ -70,9 +70,10 @@ async def _lose_workers(client: quorate.Client, url: str) -> None:
 async def _check_work_queues(client: quorate.Client) -> None:
     jobs = client.work_queue("tenants")
     assert await jobs.stats() == quorate.WorkStats(4, 0, 1, 0, 0, 7, 1, blocked=1, paused=True)
-    assert await jobs.result(1) == "kept" and await jobs.get(2) is None
+    ids = [task.id async for task in jobs.tasks()]
+    assert len(ids) == 5 and await jobs.result(ids[0] - 2) == "kept"
     assert await jobs.lane_limits("a") == quorate.WorkLimits(1, _YEAR_S, 3, 5)
-    assert await jobs.submit("again", key="k") == 7
+    assert await jobs.submit("again", key="k") == ids[-1]
     await jobs.resume()
     tasks = await jobs.take_many(9)
     assert [task.value for task in tasks] == ["bundled 1", "first", "keyed", "bundled 2"]
@@ -110,6 +111,14 @@ async def _set_aside(taker: quorate.Client) -> None:
     assert await queue.size() == 0
 
 
+async def _wait_for_rate(holder: quorate.Client, nursery: trio.Nursery) -> None:
+    limit = holder.rate_limit("rate", rate=1, per=_HOUR_S)
+    await limit.acquire("used")
+    nursery.start_soon(limit.acquire, "used")
+    await trio.testing.wait_all_tasks_blocked()
+    assert (await limit.try_acquire("used")).retry_after > _HOUR_S
+
+
 async def check(client: quorate.Client) -> None:
     """Checks what the directory holds, and that its numbers continue."""
     before, after = [entry async for entry in client.log("gap").read()]
@@ -121,6 +130,8 @@ async def check(client: quorate.Client) -> None:
     assert await client.lock("forfeited").holder() is None
     assert await client.lock("forfeited").try_acquire() is None, "its delay applies"
     await _check_work_queues(client)
+    decision = await client.rate_limit("rate", rate=1, per=_HOUR_S).try_acquire("used")
+    assert decision.retry_after > _HOUR_S, "the key is used up, and has a waiter"
     info = await client.log("gap").info()
     assert (info.max_entries, info.max_bytes) == (100, 10_000)
     with trio.fail_after(GUARD_S):
@@ -146,7 +157,8 @@ async def main(data: Path) -> None:
         await _write(client, holder)
         await _lose_workers(client, url)
         await holder.work_queue("apart").take()
-        async with quorate.connect(url, session_timeout=2) as taker:
+        async with quorate.connect(url, session_timeout=2) as taker, trio.open_nursery() as nursery:
+            await _wait_for_rate(holder, nursery)
             await _set_aside(taker)
             os.kill(os.getpid(), signal.SIGKILL)
 

@@ -27,6 +27,7 @@ from tests.mutations import (
     takeovers,
     transactions,
     unsent,
+    work_queues,
 )
 from tests.mutations.registry import MUTATIONS, Mutation, Patch, planted
 
@@ -57,6 +58,7 @@ PARTS = (
     nopaxos,
     unsent,
     takeovers,
+    work_queues,
 )
 """The modules that define the bugs."""
 

@@ -232,6 +232,8 @@ SUITES: Final[dict[str, Files | Seeds]] = {
         "primitives_catalog",
     ),
     "work_queue": _world(_of("work_queue")),
+    "lanes": _judged(_of("lanes")),
+    "tenants": _world(_of("tenants")),
     "keyed-unit": _units("counter_map_primitive", "multimap_primitive"),
     "retention": _world(_of("retention")),
     "machines-properties": Files(

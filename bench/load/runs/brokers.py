@@ -31,7 +31,7 @@ class Broker(Protocol):
     def failures(self) -> loops.Failures:
         """The errors that count as a failed call."""
 
-    async def submit(self) -> object:
+    def submit(self) -> Awaitable[object]:
         """Submits one task, and waits for the confirmation."""
 
     async def submit_many(self, count: int) -> object:
@@ -76,7 +76,7 @@ async def _measure_drain(
     """Submits ``count`` tasks, and then times their drain. A latency is the time between two starts."""
     await broker.submit_many(count)
     pause = trio.lowlevel.checkpoint if running_trio() else partial(asyncio.sleep, 0)
-    gaps = Latencies()
+    gaps, last = Latencies(), 0.0
 
     def handle() -> Awaitable[None]:
         nonlocal last

@@ -72,7 +72,7 @@ class _Script:
 
     async def _submit(self) -> None:
         value, key = self._turn.label, self._random.choice((None, "k", "k", "s"))
-        options = {"key": key} | (self._draw_options() if self._random.randrange(3) else {})
+        options: dict[str, Any] = {"key": key} | (self._draw_options() if self._random.randrange(3) else {})
         id = await self._turn.record(
             "submit", [value, options], partial(self._queue.submit, value, **options)
         )
@@ -118,7 +118,8 @@ class _Script:
 
     async def _change_limits(self) -> None:
         lane = self._random.choice((None, *LANES))
-        changes = self._random.choice(({"running": None}, {"running": 1}, {"running": 2}, {"burst": 3}))
+        choices: list[dict[str, Any]] = [{"running": None}, {"running": 1}, {"running": 2}, {"burst": 3}]
+        changes = self._random.choice(choices)
         if self._random.randrange(4):
             op, args = "set_lane_limits", [lane]
         else:

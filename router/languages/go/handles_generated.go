@@ -486,8 +486,7 @@ func (h MapSteps[K, V]) Increment(key K, options ...Option) *Step[int64] {
 // then nothing changes.
 //
 // Without WithTTL or WithSession, the entry keeps its expiry or session. Each call with WithTTL restarts the
-// time to live. For a rate limit, add WithKeepLifetime: then the time to live is set only by the call that
-// creates the entry.
+// time to live. With WithKeepLifetime, only the call that creates the entry sets it.
 //
 // Options: [WithN] (Default: 1), [WithCreate] (Default: true), [WithTTL] ([Forever]: never), [WithSession],
 // [WithKeepLifetime].
@@ -2456,7 +2455,8 @@ func (h List[V]) Position(ctx context.Context) (Position, bool, error) {
 // Workers get tasks with a higher WithPriority first, and those of equal priority in the order in which they
 // were submitted. A task that is returned takes its old place. A task that keeps failing moves behind the
 // ready tasks of the same priority. From its third attempt on, that happens whenever its retry delay or its
-// timeout ends. It also happens after the task has lost ten workers.
+// timeout ends. It also happens after the task has lost ten workers. A task's WithLane and WithSequence
+// change this order: see Submit.
 //
 // WithAttempts (at least 1) limits how often a task may fail, if it is given when the queue is created. After
 // that many failures, the task becomes a dead letter: DeadLetters lists them, and Retry queues one again.
@@ -2466,7 +2466,8 @@ func (h List[V]) Position(ctx context.Context) (Position, bool, error) {
 //
 // An attempt does not count as failed if its worker is stopped, killed or partitioned. But a task may crash
 // its workers: if WithAttempts is given, a task that has lost 10 workers is a dead letter, too, and its
-// Reason says so.
+// Reason says so. So that it takes no other task with it, a worker gets only a few tasks at a time that have
+// lost several workers, and after five losses only one.
 //
 // A task can be any value that a map accepts. Every call waits for the cluster and fails with QuorateError if
 // that fails. Read sets the consistency level of a read; the default is the handle's.
@@ -2489,7 +2490,7 @@ func (h WorkQueue[V]) Step() WorkQueueSteps[V] {
 	return WorkQueueSteps[V]{h.handle}
 }
 
-var methodWorkQueue_Submit = method{path: "/quorate.v1.WorkQueueService/Submit", options: []parameter{{"WithPriority", 3, "int"}, {"WithDelay", 4, "seconds"}, {"WithTTL", 5, "seconds"}, {"WithKey", 6, "str"}}}
+var methodWorkQueue_Submit = method{path: "/quorate.v1.WorkQueueService/Submit", options: []parameter{{"WithPriority", 3, "int"}, {"WithDelay", 4, "seconds"}, {"WithTTL", 5, "seconds"}, {"WithKey", 6, "str"}, {"WithLane", 7, "str"}, {"WithSequence", 8, "str"}, {"WithKeepResult", 9, "seconds"}}, since: map[string]int64{"WithLane": 5, "WithSequence": 5, "WithKeepResult": 5}}
 
 // Submit is [WorkQueue.Submit] as a step.
 func (h WorkQueueSteps[V]) Submit(value V, options ...Option) *Step[int64] {
@@ -2506,15 +2507,25 @@ func (h WorkQueueSteps[V]) Submit(value V, options ...Option) *Step[int64] {
 // An assigned task and a dead letter do not expire. If an assigned task returns to the queue after its expiry
 // time, it is removed.
 //
-// While a task with the same WithKey is ready, delayed or assigned, the call changes nothing, and returns
-// that task's id. The key is free again once the task is completed, removed, expired or dead.
+// Within a priority, each WithLane that has a ready task gets a turn in rotation. Tasks without a lane form
+// one lane. SetLaneLimits limits each lane.
 //
-// Options: [WithPriority], [WithDelay], [WithTTL] ([Forever]: never), [WithKey].
+// The tasks of a WithSequence run one at a time, in the order of their submission, whatever their lanes and
+// priorities. The names of lanes and sequences have up to 255 bytes.
+//
+// While a task with the same WithKey waits, the call adds nothing, and returns that task's id. If that task
+// is running, the call adds one task, which waits for it as in a sequence.
+//
+// With WithKeepResult, the queue keeps the task's outcome for that many seconds after its end, for Result. A
+// duplicate of a waiting task can lengthen that time.
+//
+// Options: [WithPriority], [WithDelay], [WithTTL] ([Forever]: never), [WithKey], [WithLane], [WithSequence],
+// [WithKeepResult] ([Forever]: never).
 func (h WorkQueue[V]) Submit(ctx context.Context, value V, options ...Option) (int64, error) {
 	return h.Step().Submit(value, options...).run(ctx)
 }
 
-var methodWorkQueue_SubmitMany = method{path: "/quorate.v1.WorkQueueService/SubmitMany", splits: 2, options: []parameter{{"WithPriority", 3, "int"}, {"WithDelay", 4, "seconds"}, {"WithTTL", 5, "seconds"}}}
+var methodWorkQueue_SubmitMany = method{path: "/quorate.v1.WorkQueueService/SubmitMany", splits: 2, options: []parameter{{"WithPriority", 3, "int"}, {"WithDelay", 4, "seconds"}, {"WithTTL", 5, "seconds"}, {"WithLane", 6, "str"}, {"WithSequence", 7, "str"}, {"WithKeepResult", 8, "seconds"}}, since: map[string]int64{"WithLane": 5, "WithSequence": 5, "WithKeepResult": 5}}
 
 // SubmitMany is [WorkQueue.SubmitMany] as a step.
 func (h WorkQueueSteps[V]) SubmitMany(values []V, options ...Option) *Step[[]int64] {
@@ -2524,9 +2535,10 @@ func (h WorkQueueSteps[V]) SubmitMany(values []V, options ...Option) *Step[[]int
 }
 
 // SubmitMany adds a task for each value and returns their ids. The tasks are sent in commands of up to 200
-// tasks and 1 MiB. Each command is atomic.
+// tasks and 1 MiB. Each command is atomic. The options are those of Submit.
 //
-// Options: [WithPriority], [WithDelay], [WithTTL] ([Forever]: never).
+// Options: [WithPriority], [WithDelay], [WithTTL] ([Forever]: never), [WithLane], [WithSequence],
+// [WithKeepResult] ([Forever]: never).
 func (h WorkQueue[V]) SubmitMany(ctx context.Context, values []V, options ...Option) ([]int64, error) {
 	return h.Step().SubmitMany(values, options...).run(ctx)
 }
@@ -2542,9 +2554,8 @@ func (h WorkQueueSteps[V]) Take(options ...Option) *Step[*Task[V]] {
 // Take waits for a task and returns it. Waiting workers are served in the order of their calls.
 //
 // After WithTimeLimit seconds another worker gets the task, even if this one is alive, unless the task is
-// finished or Extend was called. Use WithTimeLimit for work that may hang. If neither WithRetryIn nor
-// retry_max is given in Python, the pause is one second. After the tenth attempt, that default pause doubles
-// each time, up to a minute.
+// finished or Extend was called. Use WithTimeLimit for work that may hang. retry_max sets that maximum, and
+// lets a given WithRetryIn double too. Such growing pauses are shortened by up to a quarter at random.
 //
 // Fails with [ErrSessionLost] if the lease is lost while waiting, and [ErrOverloaded] if too many workers
 // wait. A cancelled call leaves the queue as it was. Cancelling may take up to a second.
@@ -2562,8 +2573,8 @@ func (h WorkQueueSteps[V]) TryTake(options ...Option) OptionalStep[*Task[V]] {
 	return OptionalStep[*Task[V]]{s}
 }
 
-// TryTake takes a task without waiting. Returns nothing if no task is ready, if other workers wait, or if the
-// queue's limits permit none. The arguments are those of Take.
+// TryTake takes a task without waiting. Returns nothing if no task is ready, if other workers wait, or if a
+// pause or the limits permit none. The arguments are those of Take.
 //
 // Options: [WithTimeLimit] ([Forever]: never).
 func (h WorkQueue[V]) TryTake(ctx context.Context, options ...Option) (*Task[V], bool, error) {
@@ -2628,20 +2639,12 @@ func (h WorkQueueSteps[V]) SetLimits(options ...Option) *Step[struct{}] {
 	return s
 }
 
-// SetLimits limits how many tasks all workers together get from now on. Replaces the previous limits. nothing
-// means no limit.
+// SetLimits limits how many tasks all workers together get from now on. A limit that the call does not name
+// stays as it is, and -1 removes one.
 //
-// - WithRate tasks start in WithPer seconds, at even intervals. Each attempt counts. After a pause, WithBurst
-// tasks may start together: by default one, plus as many as the rate allows in 50 ms.
-//
-// - Workers have at most WithRunning tasks at once. 0 pauses the queue. Workers keep the tasks that they
-// already have.
-//
-// Setting the same rate again does not reset the rate limiter, so every worker may call this method at
-// startup.
-//
-// The rate counts the tasks of a transaction across groups from their reservation, so a slow commit can
-// exceed it by one burst. To avoid that, take the tasks before the transaction.
+// WithRate tasks start in WithPer, at even intervals. After an idle time, WithBurst tasks may start together.
+// Workers have at most WithRunning tasks at once. Setting the same rate again does not reset the rate
+// limiter.
 //
 // Options: [WithRate], [WithPer] (Default: 1.0), [WithBurst], [WithRunning].
 func (h WorkQueue[V]) SetLimits(ctx context.Context, options ...Option) error {
@@ -2663,6 +2666,99 @@ func (h WorkQueue[V]) Limits(ctx context.Context, options ...Option) (WorkLimits
 	return h.Step().Limits(options...).run(ctx)
 }
 
+var methodWorkQueue_SetLaneLimits = method{path: "/quorate.v1.WorkQueueService/SetLaneLimits", options: []parameter{{"WithLane", 2, "str"}, {"WithRate", 3, "int"}, {"WithPer", 4, "seconds"}, {"WithBurst", 5, "int"}, {"WithRunning", 6, "int"}}}
+
+// SetLaneLimits is [WorkQueue.SetLaneLimits] as a step.
+func (h WorkQueueSteps[V]) SetLaneLimits(options ...Option) *Step[struct{}] {
+	s := newStep(&h.handle, &methodWorkQueue_SetLaneLimits, options, getNothing)
+	return s
+}
+
+// SetLaneLimits is like SetLimits, but limits each lane separately, also that of the tasks without a lane. A
+// lane at its limit delays no other.
+//
+// With WithLane, the call sets that lane's own limits, which replace the general ones. Where it has no
+// WithRate or no WithRunning of its own, the general one applies. running=0 stops a lane.
+//
+// Options: [WithLane], [WithRate], [WithPer] (Default: 1.0), [WithBurst], [WithRunning].
+func (h WorkQueue[V]) SetLaneLimits(ctx context.Context, options ...Option) error {
+	return h.Step().SetLaneLimits(options...).do(ctx)
+}
+
+var methodWorkQueue_LaneLimits = method{path: "/quorate.v1.WorkQueueService/LaneLimits", reads: true, options: []parameter{{"WithLane", 2, "str"}, {"WithRead", 3, "ReadLevel"}}}
+
+// LaneLimits is [WorkQueue.LaneLimits] as a step.
+func (h WorkQueueSteps[V]) LaneLimits(options ...Option) *Step[WorkLimits] {
+	s := newStep(&h.handle, &methodWorkQueue_LaneLimits, options, getWorkLimits)
+	return s
+}
+
+// LaneLimits returns the limits that apply to a lane. Without WithLane, returns the general ones.
+//
+// Options: [WithLane], [WithRead].
+func (h WorkQueue[V]) LaneLimits(ctx context.Context, options ...Option) (WorkLimits, error) {
+	return h.Step().LaneLimits(options...).run(ctx)
+}
+
+var methodWorkQueue_BusiestLanes = method{path: "/quorate.v1.WorkQueueService/BusiestLanes", reads: true, options: []parameter{{"WithN", 2, "int"}, {"WithRead", 3, "ReadLevel"}}}
+
+// BusiestLanes is [WorkQueue.BusiestLanes] as a step.
+func (h WorkQueueSteps[V]) BusiestLanes(options ...Option) *Step[[]LaneStats] {
+	s := newStep(&h.handle, &methodWorkQueue_BusiestLanes, options, getList(getLaneStats))
+	return s
+}
+
+// BusiestLanes returns the WithN named lanes that have the most tasks, without counting dead letters. It
+// takes one round trip for each 1,000 lanes of the queue.
+//
+// Options: [WithN] (Default: 10), [WithRead].
+func (h WorkQueue[V]) BusiestLanes(ctx context.Context, options ...Option) ([]LaneStats, error) {
+	return h.Step().BusiestLanes(options...).run(ctx)
+}
+
+var methodWorkQueue_Pause = method{path: "/quorate.v1.WorkQueueService/Pause"}
+
+// Pause is [WorkQueue.Pause] as a step.
+func (h WorkQueueSteps[V]) Pause() *Step[struct{}] {
+	s := newStep(&h.handle, &methodWorkQueue_Pause, nil, getNothing)
+	return s
+}
+
+// Pause gives workers no further task until Resume. They keep the tasks that they have. Submissions, delays
+// and times to live go on, and the limits stay.
+func (h WorkQueue[V]) Pause(ctx context.Context) error {
+	return h.Step().Pause().do(ctx)
+}
+
+var methodWorkQueue_Resume = method{path: "/quorate.v1.WorkQueueService/Resume"}
+
+// Resume is [WorkQueue.Resume] as a step.
+func (h WorkQueueSteps[V]) Resume() *Step[struct{}] {
+	s := newStep(&h.handle, &methodWorkQueue_Resume, nil, getNothing)
+	return s
+}
+
+// Resume ends a Pause.
+func (h WorkQueue[V]) Resume(ctx context.Context) error {
+	return h.Step().Resume().do(ctx)
+}
+
+var methodWorkQueue_Result = method{path: "/quorate.v1.WorkQueueService/Result", reads: true, waits: true}
+
+// Result is [WorkQueue.Result] as a step.
+func (h WorkQueueSteps[V]) Result(id int64) *Step[V] {
+	s := newStep(&h.handle, &methodWorkQueue_Result, nil, getValue[V])
+	putInt(&s.writer, 2, id)
+	return s
+}
+
+// Result waits until a task that was submitted with WithKeepResult is completed, and returns its result.
+// Fails with [ErrTaskFailed] if the task is a dead letter, has expired or was removed. Fails with
+// [ErrNotFound] at once if the id is unknown, if the task has no WithKeepResult, or if that time is over.
+func (h WorkQueue[V]) Result(ctx context.Context, id int64) (V, error) {
+	return h.Step().Result(id).run(ctx)
+}
+
 var methodWorkQueue_Retry = method{path: "/quorate.v1.WorkQueueService/Retry"}
 
 // Retry is [WorkQueue.Retry] as a step.
@@ -2673,7 +2769,8 @@ func (h WorkQueueSteps[V]) Retry(id int64) *Step[bool] {
 }
 
 // Retry makes a dead letter or a delayed task ready at once. The task's attempt count is reset, and its time
-// to live is removed. Returns false if the task is neither dead nor delayed.
+// to live is removed. A dead letter goes to the end of its sequence, and behind the tasks that have its key.
+// Returns false if the task is neither dead nor delayed.
 func (h WorkQueue[V]) Retry(ctx context.Context, id int64) (bool, error) {
 	return h.Step().Retry(id).run(ctx)
 }
@@ -2687,8 +2784,9 @@ func (h WorkQueueSteps[V]) Remove(id int64) *Step[bool] {
 	return s
 }
 
-// Remove removes a task in any state. A worker that has it cannot complete it any more, but is not
-// interrupted. Returns false if there is no such task.
+// Remove removes a task in any state. Returns false if there is no such task.
+//
+// A worker that has the task loses it: see Task.
 func (h WorkQueue[V]) Remove(ctx context.Context, id int64) (bool, error) {
 	return h.Step().Remove(id).run(ctx)
 }
@@ -2718,7 +2816,7 @@ func (h WorkQueueSteps[V]) Stats(options ...Option) *Step[WorkStats] {
 	return s
 }
 
-// Stats returns the numbers of tasks by state, and of waiting workers.
+// Stats returns the numbers of tasks by state and of waiting workers, and whether the queue is paused.
 //
 // Options: [WithRead].
 func (h WorkQueue[V]) Stats(ctx context.Context, options ...Option) (WorkStats, error) {
@@ -2748,10 +2846,11 @@ func (h WorkQueueSteps[V]) Clear(options ...Option) OptionalStep[int64] {
 	return OptionalStep[int64]{s}
 }
 
-// Clear removes all tasks at once, also those that workers have, and the dead letters. Returns nothing.
+// Clear removes all tasks at once, also those that workers have, and the dead letters. Returns nothing. It
+// interrupts no worker, and keeps the results of earlier tasks.
 //
-// With WithWaitingOnly it removes only ready and delayed tasks, and returns their number. That takes one
-// round trip per 100 tasks. Workers may take some of those tasks meanwhile, and tasks that are submitted
+// With WithWaitingOnly it removes only ready, delayed and blocked tasks, and returns their number. That takes
+// one round trip per 100 tasks. Workers may take some of those tasks meanwhile, and tasks that are submitted
 // meanwhile stay.
 //
 // Options: [WithWaitingOnly].
@@ -2850,17 +2949,50 @@ func (h *Task[V]) Step() TaskSteps[V] {
 	return TaskSteps[V]{h.handle}
 }
 
-var methodTask_Complete = method{path: "/quorate.v1.TaskService/Complete", ends: true, repeats: true}
+var methodTask_Complete = method{path: "/quorate.v1.TaskService/Complete", ends: true, repeats: true, options: []parameter{{"WithResult", 2, "value"}}, since: map[string]int64{"WithResult": 5}}
 
 // Complete is [Task.Complete] as a step.
-func (h TaskSteps[V]) Complete() *Step[bool] {
-	s := newStep(&h.handle, &methodTask_Complete, nil, getBool)
+func (h TaskSteps[V]) Complete(options ...Option) *Step[bool] {
+	s := newStep(&h.handle, &methodTask_Complete, options, getBool)
 	return s
 }
 
 // Complete removes the task from the queue. Returns false if the worker does not have it any more.
-func (h *Task[V]) Complete(ctx context.Context) (bool, error) {
-	return h.Step().Complete().run(ctx)
+//
+// If the task was submitted with WithKeepResult, the queue keeps WithResult for WithResult. Otherwise
+// WithResult is ignored.
+//
+// Options: [WithResult].
+func (h *Task[V]) Complete(ctx context.Context, options ...Option) (bool, error) {
+	return h.Step().Complete(options...).run(ctx)
+}
+
+var methodTask_Release = method{path: "/quorate.v1.TaskService/Release", ends: true, repeats: true, releases: true, options: []parameter{{"WithDelay", 2, "seconds"}}, since: map[string]int64{"WithDelay": 5}}
+
+// Release is [Task.Release] as a step.
+func (h TaskSteps[V]) Release(options ...Option) *Step[bool] {
+	s := newStep(&h.handle, &methodTask_Release, options, getBool)
+	return s
+}
+
+// Release is ReleaseContext that waits at most for the session's timeout.
+func (h *Task[V]) Release(options ...Option) (bool, error) {
+	return h.briefly(func(ctx context.Context) (bool, error) { return h.ReleaseContext(ctx, options...) })
+}
+
+// ReleaseContext returns the task to its place in the queue, without using an attempt. Workers get it again
+// after WithDelay seconds. Returns false if the worker does not have it any more.
+//
+// If the call is cancelled, the release continues in the background.
+//
+// Options: [WithDelay].
+func (h *Task[V]) ReleaseContext(ctx context.Context, options ...Option) (bool, error) {
+	// A release just before the time limit would use no attempt. But the queue waits for that of a removed task.
+	if h.isLost() && !h.wasRevoked() {
+		return false, nil
+	}
+	h.noteReturn(options)
+	return h.Step().Release(options...).run(ctx)
 }
 
 var methodTask_Fail = method{path: "/quorate.v1.TaskService/Fail", ends: true, repeats: true, options: []parameter{{"WithRetryIn", 2, "seconds"}, {"WithError", 3, "note"}}}
@@ -2897,31 +3029,6 @@ func (h TaskSteps[V]) Extend(limit time.Duration) *Step[bool] {
 // does not have the task any more.
 func (h *Task[V]) Extend(ctx context.Context, limit time.Duration) (bool, error) {
 	return h.Step().Extend(limit).run(ctx)
-}
-
-var methodTask_Release = method{path: "/quorate.v1.TaskService/Release", ends: true, repeats: true, releases: true}
-
-// Release is [Task.Release] as a step.
-func (h TaskSteps[V]) Release() *Step[bool] {
-	s := newStep(&h.handle, &methodTask_Release, nil, getBool)
-	return s
-}
-
-// Release is ReleaseContext that waits at most for the session's timeout.
-func (h *Task[V]) Release() (bool, error) {
-	return h.briefly(h.ReleaseContext)
-}
-
-// ReleaseContext releases the grant and waits for the cluster. Returns false if it was already lost or
-// released.
-//
-// If the call is cancelled, the release continues in the background.
-func (h *Task[V]) ReleaseContext(ctx context.Context) (bool, error) {
-	if h.isLost() { // A release just before the time limit would use no attempt.
-		return false, nil
-	}
-	h.noteReturn()
-	return h.Step().Release().run(ctx)
 }
 
 // Semaphore is a number of permits for all clients of the cluster, such as ten connections to a database.
@@ -4978,8 +5085,7 @@ func (h SortedMapSteps[K, V]) Increment(key K, options ...Option) *Step[int64] {
 // then nothing changes.
 //
 // Without WithTTL or WithSession, the entry keeps its expiry or session. Each call with WithTTL restarts the
-// time to live. For a rate limit, add WithKeepLifetime: then the time to live is set only by the call that
-// creates the entry.
+// time to live. With WithKeepLifetime, only the call that creates the entry sets it.
 //
 // Options: [WithN] (Default: 1), [WithCreate] (Default: true), [WithTTL] ([Forever]: never), [WithSession],
 // [WithKeepLifetime].
@@ -6212,6 +6318,154 @@ func (h IDGeneratorSteps) Position() OptionalStep[Position] {
 // Position returns a position that covers all this client has seen of the primitive, or nothing if it does
 // not exist.
 func (h IDGenerator) Position(ctx context.Context) (Position, bool, error) {
+	return h.Step().Position().find(ctx)
+}
+
+// RateLimit: limits how often calls pass for each key, among all clients.
+//
+// A key regains WithRate in WithPer seconds, evenly, and saves up at most WithBurst, which is WithRate by
+// default. So in any time t, calls with a total cost of at most burst + rate * t / per pass for a key, also
+// across restarts and failovers. A call that is refused, or cancelled while it waits, uses nothing up.
+//
+// The rate belongs to the handle, so a deploy can change it. Handles with different rates share a key's time:
+// a call uses up cost / rate of its own WithPer. No handle exceeds its own limit, and the calls of a slow
+// handle delay those of a fast one.
+//
+// Keys are str, bytes or int, like those of a map. A key takes no space once it has its whole burst again. A
+// rate limit has 16 partitions by default. When you create it, WithPartitions sets another count (1 to
+// 1,024), and WithPinned gives it a single partition.
+//
+// A full disk or quota refuses calls only if the limit needs more than a minute to regain its burst.
+type RateLimit[K comparable] struct{ handle }
+
+// RateLimitOf returns a [RateLimit], without I/O.
+//
+// Options: [WithNamespace] (Default: the session's), [WithTogether] (A transaction can change all names of
+// this key), [WithRate], [WithPer] (Default: 1.0), [WithBurst], [WithPartitions], [WithPinned], [WithRead].
+func RateLimitOf[K comparable](client *Client, name string, options ...Option) RateLimit[K] {
+	target := []parameter{{"WithName", 2, "str"}, {"WithNamespace", 3, "str"}, {"WithTogether", 4, "str"}, {"WithRate", 5, "int"}, {"WithPer", 6, "seconds"}, {"WithBurst", 7, "int"}, {"WithPartitions", 8, "int"}, {"WithPinned", 9, "bool"}, {"WithRead", 10, "ReadLevel"}}
+	return RateLimit[K]{client.open("RateLimitOf", target, options, Option{"WithName", name})}
+}
+
+// RateLimitSteps makes steps for [Client.Transact].
+type RateLimitSteps[K comparable] struct{ handle }
+
+// Step gives the methods as steps for [Client.Transact].
+func (h RateLimit[K]) Step() RateLimitSteps[K] {
+	return RateLimitSteps[K]{h.handle}
+}
+
+var methodRateLimit_Acquire = method{path: "/quorate.v1.RateLimitService/Acquire", takes: true, options: []parameter{{"WithCost", 3, "int"}}}
+
+// Acquire is [RateLimit.Acquire] as a step.
+func (h RateLimitSteps[K]) Acquire(key K, options ...Option) *Step[struct{}] {
+	s := newStep(&h.handle, &methodRateLimit_Acquire, options, getNothing)
+	putKey(&s.writer, 2, key)
+	return s
+}
+
+// Acquire waits until WithCost may pass for key, and uses it up. The calls for a key pass in the order of
+// their arrival, so small costs do not starve a large one.
+//
+// Fails with [ErrInvalidArgument] if WithCost exceeds the burst, [ErrSessionLost] if the lease is lost while
+// waiting, and [ErrOverloaded] if too many calls wait. A call that is cancelled just as it passes still
+// counts.
+//
+// Options: [WithCost] (Default: 1).
+func (h RateLimit[K]) Acquire(ctx context.Context, key K, options ...Option) error {
+	return h.Step().Acquire(key, options...).do(ctx)
+}
+
+var methodRateLimit_TryAcquire = method{path: "/quorate.v1.RateLimitService/TryAcquire", options: []parameter{{"WithCost", 3, "int"}}}
+
+// TryAcquire is [RateLimit.TryAcquire] as a step.
+func (h RateLimitSteps[K]) TryAcquire(key K, options ...Option) *Step[RateDecision] {
+	s := newStep(&h.handle, &methodRateLimit_TryAcquire, options, getRateDecision)
+	putKey(&s.writer, 2, key)
+	return s
+}
+
+// TryAcquire uses up WithCost if it may pass for key now, and returns the decision. It does not overtake
+// calls that wait. Fails with [ErrInvalidArgument] if WithCost exceeds the burst.
+//
+// Options: [WithCost] (Default: 1).
+func (h RateLimit[K]) TryAcquire(ctx context.Context, key K, options ...Option) (RateDecision, error) {
+	return h.Step().TryAcquire(key, options...).run(ctx)
+}
+
+var methodRateLimit_Reset = method{path: "/quorate.v1.RateLimitService/Reset"}
+
+// Reset is [RateLimit.Reset] as a step.
+func (h RateLimitSteps[K]) Reset(key K) *Step[struct{}] {
+	s := newStep(&h.handle, &methodRateLimit_Reset, nil, getNothing)
+	putKey(&s.writer, 2, key)
+	return s
+}
+
+// Reset gives key its whole burst again. Calls that wait use it first.
+func (h RateLimit[K]) Reset(ctx context.Context, key K) error {
+	return h.Step().Reset(key).do(ctx)
+}
+
+var methodRateLimit_Size = method{path: "/quorate.v1.RateLimitService/Size", reads: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
+
+// Size is [RateLimit.Size] as a step.
+func (h RateLimitSteps[K]) Size(options ...Option) *Step[int64] {
+	s := newStep(&h.handle, &methodRateLimit_Size, options, getInt)
+	return s
+}
+
+// Size returns the number of keys in use. A key counts for up to a second after it has regained its burst.
+// The partitions are counted separately, not atomically.
+//
+// Options: [WithRead].
+func (h RateLimit[K]) Size(ctx context.Context, options ...Option) (int64, error) {
+	return h.Step().Size(options...).run(ctx)
+}
+
+var methodRateLimit_Exists = method{path: "/quorate.v1.RateLimitService/Exists", reads: true}
+
+// Exists is [RateLimit.Exists] as a step.
+func (h RateLimitSteps[K]) Exists() *Step[bool] {
+	s := newStep(&h.handle, &methodRateLimit_Exists, nil, getBool)
+	return s
+}
+
+// Exists returns whether the primitive exists. Fails with [ErrTypeMismatch] if the name has another type.
+func (h RateLimit[K]) Exists(ctx context.Context) (bool, error) {
+	return h.Step().Exists().run(ctx)
+}
+
+var methodRateLimit_Delete = method{path: "/quorate.v1.RateLimitService/Delete"}
+
+// Delete is [RateLimit.Delete] as a step.
+func (h RateLimitSteps[K]) Delete() *Step[bool] {
+	s := newStep(&h.handle, &methodRateLimit_Delete, nil, getBool)
+	return s
+}
+
+// Delete deletes the primitive and its contents. Returns whether this call did it.
+//
+// Clients that hold a lock or another grant of the primitive lose it. Other clients get no new grant until
+// those holders have released theirs. The deletion of a map or a group waits for those releases. Watches
+// raise [ErrDeleted]. The next write creates a new primitive. Partitions are deleted one after the other. If
+// the call is cancelled, the deletion continues in the background. Fails with [ErrTypeMismatch] if the name
+// has another type.
+func (h RateLimit[K]) Delete(ctx context.Context) (bool, error) {
+	return h.Step().Delete().run(ctx)
+}
+
+var methodRateLimit_Position = method{path: "/quorate.v1.RateLimitService/Position", reads: true}
+
+// Position is [RateLimit.Position] as a step.
+func (h RateLimitSteps[K]) Position() OptionalStep[Position] {
+	s := newStep(&h.handle, &methodRateLimit_Position, nil, getPosition)
+	return OptionalStep[Position]{s}
+}
+
+// Position returns a position that covers all this client has seen of the primitive, or nothing if it does
+// not exist.
+func (h RateLimit[K]) Position(ctx context.Context) (Position, bool, error) {
 	return h.Step().Position().find(ctx)
 }
 
@@ -7452,7 +7706,7 @@ func (h KV[K, V]) Position(ctx context.Context) (Position, bool, error) {
 //
 // A lease with a time to live ends that long after the last Renew, whatever happens to this client. After an
 // outage of the cluster, such as a leader change, the time to live starts again, but for at most five
-// minutes. For such a lease, State and lost only reflect the last call, and remaining is always 0. Use Info
+// minutes. For such a lease, State and lost only reflect the last call, and Remaining is always 0. Use Info
 // to get the remaining time.
 type KVLease[K comparable] struct{ handle }
 

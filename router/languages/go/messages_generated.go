@@ -583,7 +583,7 @@ func getQueueEvent[V any](m field, it *QueueEvent[V]) {
 // Term: this client's term as the leader. It lasts until the client resigns, loses its lease or is deposed.
 //
 // A deposed leader's term counts as lost. The next candidate leads once this leader has released the term, or
-// when the time that remaining last promised is over.
+// when the time that Remaining last promised is over.
 type Term struct {
 	Lease
 
@@ -777,8 +777,7 @@ func getListEvent[V any](m field, it *ListEvent[V]) {
 //
 // If the call that took the task had to wait, the client does not know exactly when the timeout began. It
 // assumes that the answer took at most a tenth of the timeout to arrive. After Extend, no such estimate is
-// needed. If the task is removed or its queue is cleared, no other worker gets the task. This worker learns
-// of the removal when it finishes or extends the task.
+// needed.
 //
 // An error that looks like a shutdown uses no attempt, so its task can stop one worker after another. Such
 // errors are sys.exit(0) and your own subclasses of BaseException.
@@ -797,6 +796,22 @@ type Task[V any] struct {
 
 	// The number of this attempt, starting at 1.
 	Attempt int64
+
+	// How many earlier attempts have failed or timed out. Attempts whose worker was lost do not count.
+	Failures int64
+
+	// The lane that the task was submitted with; empty if it has none.
+	Lane string
+
+	// The sequence that the task was submitted with; empty if it has none.
+	Sequence string
+
+	// Whether the queue keeps the task's result.
+	KeepsResult bool
+
+	// Whether the queue or any of its lanes had a limit when the task was taken. If so, a worker should take only
+	// tasks that it can start at once. It is always true until quorate cluster upgrade.
+	IsLimited bool
 
 	// The priority that the task was submitted with.
 	Priority int64
@@ -826,6 +841,16 @@ func getTask[V any](m field, to **Task[V]) {
 			getInt(f, &it.ID)
 		case 5:
 			getInt(f, &it.Attempt)
+		case 9:
+			getInt(f, &it.Failures)
+		case 10:
+			getStr(f, &it.Lane)
+		case 11:
+			getStr(f, &it.Sequence)
+		case 12:
+			getBool(f, &it.KeepsResult)
+		case 13:
+			getBool(f, &it.IsLimited)
 		case 6:
 			getInt(f, &it.Priority)
 		case 7:
@@ -836,7 +861,7 @@ func getTask[V any](m field, to **Task[V]) {
 	*to = it
 }
 
-// WorkLimits is the limits of a work queue; see SetLimits.
+// WorkLimits is the limits of a work queue or of a lane; see SetLimits.
 type WorkLimits struct {
 	// The most tasks that start in WithPer seconds, or nothing for no limit.
 	Rate *int64
@@ -865,6 +890,36 @@ func getWorkLimits(m field, it *WorkLimits) {
 	}
 }
 
+// LaneStats is the numbers of tasks in one lane of a work queue, by state.
+type LaneStats struct {
+	Name string
+
+	Ready int64
+
+	Delayed int64
+
+	Blocked int64
+
+	Assigned int64
+}
+
+func getLaneStats(m field, it *LaneStats) {
+	for f := m.fields(); f.next(); {
+		switch f.number {
+		case 1:
+			getStr(f, &it.Name)
+		case 2:
+			getInt(f, &it.Ready)
+		case 3:
+			getInt(f, &it.Delayed)
+		case 4:
+			getInt(f, &it.Blocked)
+		case 5:
+			getInt(f, &it.Assigned)
+		}
+	}
+}
+
 // TaskInfo is a task in a work queue, as listings show it.
 type TaskInfo[V any] struct {
 	ID int64
@@ -877,7 +932,7 @@ type TaskInfo[V any] struct {
 	// How many times a worker has taken the task.
 	Attempts int64
 
-	// "ready", "delayed", "assigned" to a worker, or "dead".
+	// "ready", "delayed", "blocked" by a task of its sequence or key, "assigned" to a worker, or "dead".
 	State string
 
 	// The number of the worker's session in the queue's group; 0 if no worker has the task.
@@ -889,6 +944,11 @@ type TaskInfo[V any] struct {
 	// The error with which a dead letter's last attempt failed, up to 500 bytes. It is empty if that attempt
 	// ended without an error. It is also empty in a transaction's result.
 	Error string
+
+	Lane string
+
+	// The task's sequence. Like "lane", it is empty if the task has none.
+	Sequence string
 }
 
 func getTaskInfo[V any](m field, it *TaskInfo[V]) {
@@ -910,6 +970,10 @@ func getTaskInfo[V any](m field, it *TaskInfo[V]) {
 			getStr(f, &it.Reason)
 		case 8:
 			getStr(f, &it.Error)
+		case 9:
+			getStr(f, &it.Lane)
+		case 10:
+			getStr(f, &it.Sequence)
 		}
 	}
 }
@@ -932,6 +996,12 @@ type WorkStats struct {
 
 	// The number of tasks completed since the queue was created.
 	Completed int64
+
+	// The number of tasks that wait for an earlier task of their sequence or key.
+	Blocked int64
+
+	// Whether Pause has paused the queue.
+	Paused bool
 }
 
 func getWorkStats(m field, it *WorkStats) {
@@ -951,6 +1021,10 @@ func getWorkStats(m field, it *WorkStats) {
 			getInt(f, &it.Submitted)
 		case 7:
 			getInt(f, &it.Completed)
+		case 8:
+			getInt(f, &it.Blocked)
+		case 9:
+			getBool(f, &it.Paused)
 		}
 	}
 }
@@ -1622,6 +1696,32 @@ func getRound(m field, to **Round) {
 	}
 	m.session.hold(&it.Lease)
 	*to = it
+}
+
+// RateDecision is a rate limit's answer to a call that does not wait.
+type RateDecision struct {
+	// Whether the call has passed.
+	Allowed bool
+
+	// The highest cost that could pass right after this call.
+	Remaining int64
+
+	// The time after which a refused call would pass, unless other calls come first. It is 0 if the call has
+	// passed.
+	RetryAfter time.Duration
+}
+
+func getRateDecision(m field, it *RateDecision) {
+	for f := m.fields(); f.next(); {
+		switch f.number {
+		case 1:
+			getBool(f, &it.Allowed)
+		case 2:
+			getInt(f, &it.Remaining)
+		case 3:
+			getSeconds(f, &it.RetryAfter)
+		}
+	}
 }
 
 // LogEntry is an entry of a log.

@@ -81,6 +81,7 @@ func TestTheServiceUnderstandsEveryMethod(t *testing.T) {
 		GroupOf[S, S](c, "n"), SortedMapOf[S, int64](c, "o"), SortedSetOf[S](c, "p"), c.Latch("q", WithCount(1)),
 		c.Barrier("r", WithParties(1)), c.IDGenerator("s"), LogOf[S](c, "t"), MachineOf[S, S](c, "u"),
 		TreeOf[S](c, "v"), KVOf[S, S](c, "w"), c.Etcd("x"), c.Locks([]S{"y", "z"}),
+		RateLimitOf[S](c, "rates", WithRate(10)),
 	} {
 		callers.Go(func() { callAll(t, reflect.ValueOf(h), &called) })
 	}

@@ -44,6 +44,11 @@ func WithCapacity(it int64) Option {
 	return Option{"WithCapacity", it}
 }
 
+// WithCost is an option of the calls that list it, which say what it does.
+func WithCost(it int64) Option {
+	return Option{"WithCost", it}
+}
+
 // WithCount is an option of the calls that list it, which say what it does.
 func WithCount(it int64) Option {
 	return Option{"WithCount", it}
@@ -104,6 +109,11 @@ func WithKeepLifetime() Option {
 	return Option{"WithKeepLifetime", true}
 }
 
+// WithKeepResult is an option of the calls that list it, which say what it does.
+func WithKeepResult(it time.Duration) Option {
+	return Option{"WithKeepResult", it}
+}
+
 // WithKey is an option of the calls that list it, which say what it does.
 func WithKey(it any) Option {
 	return Option{"WithKey", it}
@@ -112,6 +122,11 @@ func WithKey(it any) Option {
 // WithKind is an option of the calls that list it, which say what it does.
 func WithKind(it string) Option {
 	return Option{"WithKind", it}
+}
+
+// WithLane is an option of the calls that list it, which say what it does.
+func WithLane(it string) Option {
+	return Option{"WithLane", it}
 }
 
 // WithLease is an option of the calls that list it, which say what it does.
@@ -209,6 +224,11 @@ func WithReply(it any) Option {
 	return Option{"WithReply", it}
 }
 
+// WithResult is an option of the calls that list it, which say what it does.
+func WithResult(it any) Option {
+	return Option{"WithResult", it}
+}
+
 // WithRetryIn is an option of the calls that list it, which say what it does.
 func WithRetryIn(it time.Duration) Option {
 	return Option{"WithRetryIn", it}
@@ -227,6 +247,11 @@ func WithRevision(it int64) Option {
 // WithRunning is an option of the calls that list it, which say what it does.
 func WithRunning(it int64) Option {
 	return Option{"WithRunning", it}
+}
+
+// WithSequence is an option of the calls that list it, which say what it does.
+func WithSequence(it string) Option {
+	return Option{"WithSequence", it}
 }
 
 // WithSequential is an option of the calls that list it, which say what it does.
@@ -396,6 +421,10 @@ const ErrSessionClosing Kind = "SessionClosing"
 // held there. Stop the work that they protected, and acquire them again: the client stays usable. A write in
 // flight may have taken effect.
 const ErrSessionLost Kind = "SessionLost"
+
+// ErrTaskFailed: the task has no result: it is a dead letter, it has expired, or it was removed. The message
+// says which, and has a dead letter's last error.
+const ErrTaskFailed Kind = "TaskFailed"
 
 // ErrTooFewPermits: the semaphore has fewer permits in total than the call asks for. Ask for fewer, or
 // configure more.

@@ -365,7 +365,7 @@ public class Scenarios {
 
     @SuppressWarnings("unchecked")
     static Object invoke(Method method, Object owner) {
-        if (owner instanceof DistributedWorkQueue<?> jobs) jobs.submit(null);
+        if (owner instanceof DistributedWorkQueue<?> jobs) jobs.submit(null, Option.keepResult(Duration.ofHours(1)));
         if (owner instanceof DistributedQueue<?> queue) queue.offer(null);
         if (owner instanceof DistributedList<?> list) list.extend(Arrays.asList(null, null));
         var options = switch (method.getName()) {
@@ -373,7 +373,8 @@ public class Scenarios {
             case "rateLimit" -> List.of(Option.rate(10));
             case "latch" -> List.of(Option.count(1));
             case "barrier" -> List.of(Option.parties(1));
-            case "await", "waitFor", "receive", "sendAny" -> List.of(BRIEFLY);
+            case "await", "waitFor", "receive", "sendAny", "result" -> List.of(BRIEFLY);
+            case "setLimits", "setLaneLimits" -> List.of(Option.running(-1));
             case "retain" -> List.of(Option.entries(100));
             case "removeRange" -> List.of(Option.prefix(new byte[] {1}));
             default -> List.<Option>of();

@@ -445,10 +445,10 @@ ARGUMENTS: dict[str, dict[str, Any]] = {
 }
 """For each class, the arguments of the methods that need some. None: a key, a value and their revision."""
 REFUSED = {
-    "it may wait": "acquire take take_many stand wait enter receive send send_any Round.leave",
+    "it may wait": "acquire take take_many serve stand wait enter receive send send_any Round.leave",
     "it may wait for the id": "Group.join",
     "it may wait for its next": "Registration.acknowledge Registration.receive Registration.update",
-    "it waits for": "wait_for wait_for_change send_all",
+    "it waits for": "wait_for wait_for_change send_all WorkQueue.result",
     "it reads and then writes": "compute",
     "it lists and then": "SortedMap.remove_range SortedSet.remove_range",
     "it tries two commands": "Tree.put",
@@ -537,6 +537,8 @@ async def called(kind: str, name: str, *, as_step: bool) -> tuple[Any, dict[byte
         arguments = ({"a": 0},)
     elif name == "configure":
         options = {owner.SETTING: 7}
+    elif name in ("set_limits", "set_lane_limits"):
+        options = {"running": 7}
     elif name == "retain":
         options = {"entries": 7}
     elif name == "check" and kind in ("Map", "SortedMap", "Value"):

@@ -352,9 +352,9 @@ async def test_pauses_double_up_to_the_longest(pair: Pair) -> None:
         with pytest.raises(KeyError):
             async with await pair.queue.take(retry_in=2, retry_max=10):
                 raise KeyError
-        pair.pass_time(pause - 1)
+        pair.pass_time(0.74 * pause)
         assert (await pair.queue.stats()).delayed == 1
-        pair.pass_time(1)
+        pair.pass_time(0.26 * pause)
         assert (await pair.queue.stats()).ready == 1
     for first in (None, 0, 11):
         with pytest.raises(ValueError, match="pauses cannot grow"):
@@ -362,16 +362,16 @@ async def test_pauses_double_up_to_the_longest(pair: Pair) -> None:
 
 
 @pytest.mark.parametrize(
-    ("way", "first", "later"),
+    ("way", "pauses"),
     [
-        ("block", 1, (2, 4, 8, 16, 32, 60, 60)),
-        ("fail", 0, (2, 4, 8, 16, 32, 60, 60)),
-        ("explicit", 1, (1, 1, 1)),
+        ("block", (1, 2, 4, 8, 16, 32, 60, 60)),
+        ("fail", (*10 * [0], 2, 4, 8, 16, 32, 60, 60)),
+        ("explicit", 13 * [1]),
     ],
 )
-async def test_only_the_default_pause_grows_after_the_tenth_attempt(pair: Pair, way, first, later) -> None:
+async def test_only_the_default_pause_grows(pair: Pair, way, pauses) -> None:
     await pair.queue.submit("bad")
-    for pause in (*10 * [first], *later):
+    for pause in pauses:
         task = await (pair.queue.take(retry_in=1.0) if way == "explicit" else pair.queue.take())
         with pytest.raises(KeyError):
             async with task:
@@ -379,9 +379,9 @@ async def test_only_the_default_pause_grows_after_the_tenth_attempt(pair: Pair, 
                     await task.fail()
                 raise KeyError
         if pause:
-            pair.pass_time(pause - 0.5)
+            pair.pass_time(0.74 * pause)
             assert (await pair.queue.stats()).delayed == 1
-            pair.pass_time(0.5)
+            pair.pass_time(0.26 * pause)
         assert (await pair.queue.stats()).ready == 1
 
 

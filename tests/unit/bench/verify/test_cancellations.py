@@ -21,6 +21,8 @@ from quorate.bench.verify.workloads.histories import HistoryViolation
 from quorate.primitives.host.requests import OPERATIONS
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.types.queue.machine import Op as QueueOp
+from quorate.primitives.types.work_queue.machine import WorkQueueMachine
+from quorate.primitives.types.work_queue.machine_operations import Op as WorkOp
 from quorate.primitives.wire.records import Kind, Type, decode_command
 from quorate.router.client.openers import Openers
 from tests.helpers.local_group import Group
@@ -99,7 +101,12 @@ async def test_cancelled_calls_leave_the_primitives_as_if_never_called(autojump_
         for op, operation in operations.commands.items()
         if operation.deferred
     }
-    waiting.remove((Type.QUEUE, QueueOp.TAKE))  # Only the previous level uses it. AWAIT shares its code.
+    # Only the previous level uses these. Their successors share their code.
+    waiting -= {
+        (Type.QUEUE, QueueOp.TAKE),
+        (WorkQueueMachine.TYPE, WorkOp.TAKE),
+        (WorkQueueMachine.TYPE, WorkOp.TAKE_MANY),
+    }
     assert waiting <= group.operations, (
         "an operation that waits is not in bench/verify/cancellations/calls.py"
     )

@@ -67,6 +67,8 @@ EXEMPT: Final = {
         f"{name} CONFIGURE": "histories do not record the settings of a primitive"
         for name in ("barrier", "latch", "queue", "work_queue")
     },
+    "rate_limit ROWS": "only `quorate export` sends it",
+    "rate_limit LOAD": "only `quorate import` sends it",
     "semaphore RESIZE": "only `quorate import` and Python clients of 1.3 send it; CONFIGURE does the same",
     **{
         f"{name} {operation}": "only `quorate export` or `quorate import` sends it"

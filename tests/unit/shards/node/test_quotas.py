@@ -338,7 +338,7 @@ async def test_at_a_quota_of_waiting_calls_whatever_is_free_can_be_taken(tmp_pat
 @pytest.mark.usefixtures("counts_soon")
 async def test_a_worker_waits_out_a_quota_of_waiting_calls(tmp_path: Path) -> None:
     async with one_node(tmp_path) as replica, replica.client(namespace="shop") as shop:
-        await shop.work_queue("jobs").set_limits()
+        await shop.work_queue("jobs").set_limits(rate=None)
         await shop.admin("limits-set", "shop", "waiting_calls", 1)
         async with shop.lock("held"), trio.open_nursery() as nursery:
             nursery.start_soon(shop.lock("held").acquire)

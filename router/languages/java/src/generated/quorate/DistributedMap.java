@@ -241,8 +241,8 @@ public final class DistributedMap<K, V> {
      * is beyond 64 bits; then nothing changes.
      *
      * <p>Without <code>ttl</code> or <code>session</code>, the entry keeps its expiry or session. Each
-     * call with <code>ttl</code> restarts the time to live. For a rate limit, add
-     * <code>keepLifetime</code>: then the time to live is set only by the call that creates the entry.
+     * call with <code>ttl</code> restarts the time to live. With <code>keepLifetime</code>, only the call
+     * that creates the entry sets it.
      *
      * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>ttl</code> (Duration),
      * <code>session</code> (Boolean), <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -635,8 +635,8 @@ public final class DistributedMap<K, V> {
          * is beyond 64 bits; then nothing changes.
          *
          * <p>Without <code>ttl</code> or <code>session</code>, the entry keeps its expiry or session. Each
-         * call with <code>ttl</code> restarts the time to live. For a rate limit, add
-         * <code>keepLifetime</code>: then the time to live is set only by the call that creates the entry.
+         * call with <code>ttl</code> restarts the time to live. With <code>keepLifetime</code>, only the call
+         * that creates the entry sets it.
          *
          * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>ttl</code> (Duration),
          * <code>session</code> (Boolean), <code>keepLifetime</code> (Boolean), <code>timeout</code>
@@ -1012,8 +1012,8 @@ public final class DistributedMap<K, V> {
          * is beyond 64 bits; then nothing changes.
          *
          * <p>Without <code>ttl</code> or <code>session</code>, the entry keeps its expiry or session. Each
-         * call with <code>ttl</code> restarts the time to live. For a rate limit, add
-         * <code>keepLifetime</code>: then the time to live is set only by the call that creates the entry.
+         * call with <code>ttl</code> restarts the time to live. With <code>keepLifetime</code>, only the call
+         * that creates the entry sets it.
          *
          * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>ttl</code> (Duration),
          * <code>session</code> (Boolean), <code>keepLifetime</code> (Boolean), <code>timeout</code>

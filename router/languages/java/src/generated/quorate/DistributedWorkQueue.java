@@ -24,6 +24,7 @@ import java.util.function.Consumer;
  * order in which they were submitted. A task that is returned takes its old place. A task that keeps
  * failing moves behind the ready tasks of the same priority. From its third attempt on, that happens
  * whenever its retry delay or its timeout ends. It also happens after the task has lost ten workers.
+ * A task's <code>lane</code> and <code>sequence</code> change this order: see <code>submit</code>.
  *
  * <p><code>attempts</code> (at least 1) limits how often a task may fail, if it is given when the
  * queue is created. After that many failures, the task becomes a dead letter:
@@ -35,7 +36,8 @@ import java.util.function.Consumer;
  *
  * <p>An attempt does not count as failed if its worker is stopped, killed or partitioned. But a task
  * may crash its workers: if <code>attempts</code> is given, a task that has lost 10 workers is a dead
- * letter, too, and its <code>reason</code> says so.
+ * letter, too, and its <code>reason</code> says so. So that it takes no other task with it, a worker
+ * gets only a few tasks at a time that have lost several workers, and after five losses only one.
  *
  * <p>A task can be any value that a map accepts. Every call waits for the cluster and fails with
  * <code>QuorateError</code> if that fails. <code>read</code> sets the consistency level of a read;
@@ -59,12 +61,21 @@ public final class DistributedWorkQueue<V> {
      * get it slightly after its expiry time. An assigned task and a dead letter do not expire. If an
      * assigned task returns to the queue after its expiry time, it is removed.
      *
-     * <p>While a task with the same <code>key</code> is ready, delayed or assigned, the call changes
-     * nothing, and returns that task's id. The key is free again once the task is completed, removed,
-     * expired or dead.
+     * <p>Within a priority, each <code>lane</code> that has a ready task gets a turn in rotation. Tasks
+     * without a lane form one lane. <code>setLaneLimits</code> limits each lane.
+     *
+     * <p>The tasks of a <code>sequence</code> run one at a time, in the order of their submission,
+     * whatever their lanes and priorities. The names of lanes and sequences have up to 255 bytes.
+     *
+     * <p>While a task with the same <code>key</code> waits, the call adds nothing, and returns that
+     * task's id. If that task is running, the call adds one task, which waits for it as in a sequence.
+     *
+     * <p>With <code>keepResult</code>, the queue keeps the task's outcome for that many seconds after its
+     * end, for <code>result</code>. A duplicate of a waiting task can lengthen that time.
      *
      * @param options <code>priority</code> (Long), <code>delay</code> (Duration), <code>ttl</code>
-     * (Duration), <code>key</code> (String), <code>timeout</code>
+     * (Duration), <code>key</code> (String), <code>lane</code> (String), <code>sequence</code> (String),
+     * <code>keepResult</code> (Duration), <code>timeout</code>
      */
     public long submit(V value, Option... options) {
         return step().submit(value, options).call();
@@ -72,9 +83,10 @@ public final class DistributedWorkQueue<V> {
 
     /**
      * Adds a task for each value and returns their ids. The tasks are sent in commands of up to 200 tasks
-     * and 1 MiB. Each command is atomic.
+     * and 1 MiB. Each command is atomic. The options are those of <code>submit</code>.
      *
      * @param options <code>priority</code> (Long), <code>delay</code> (Duration), <code>ttl</code>
+     * (Duration), <code>lane</code> (String), <code>sequence</code> (String), <code>keepResult</code>
      * (Duration), <code>timeout</code>
      */
     public List<Long> submitMany(Collection<? extends V> values, Option... options) {
@@ -86,8 +98,8 @@ public final class DistributedWorkQueue<V> {
      *
      * <p>After <code>limit</code> seconds another worker gets the task, even if this one is alive, unless
      * the task is finished or <code>extend</code> was called. Use <code>limit</code> for work that may
-     * hang. If neither <code>retryIn</code> nor <code>retryMax</code> is given in Python, the pause is
-     * one second. After the tenth attempt, that default pause doubles each time, up to a minute.
+     * hang. <code>retryMax</code> sets that maximum, and lets a given <code>retryIn</code> double too.
+     * Such growing pauses are shortened by up to a quarter at random.
      *
      * <p>Throws SessionLostException if the lease is lost while waiting, and OverloadedException if too
      * many workers wait. A cancelled call leaves the queue as it was. Cancelling may take up to a second.
@@ -99,8 +111,8 @@ public final class DistributedWorkQueue<V> {
     }
 
     /**
-     * Takes a task without waiting. Returns nothing if no task is ready, if other workers wait, or if the
-     * queue's limits permit none. The arguments are those of <code>take</code>.
+     * Takes a task without waiting. Returns nothing if no task is ready, if other workers wait, or if a
+     * pause or the limits permit none. The arguments are those of <code>take</code>.
      *
      * @param options <code>limit</code> (Duration), <code>timeout</code>
      */
@@ -144,21 +156,12 @@ public final class DistributedWorkQueue<V> {
     }
 
     /**
-     * Limits how many tasks all workers together get from now on. Replaces the previous limits. nothing
-     * means no limit.
+     * Limits how many tasks all workers together get from now on. A limit that the call does not name
+     * stays as it is, and -1 removes one.
      *
-     * <p>- <code>rate</code> tasks start in <code>per</code> seconds, at even intervals. Each attempt
-     * counts. After a pause, <code>burst</code> tasks may start together: by default one, plus as many as
-     * the rate allows in 50 ms.
-     *
-     * <p>- Workers have at most <code>running</code> tasks at once. 0 pauses the queue. Workers keep the
-     * tasks that they already have.
-     *
-     * <p>Setting the same rate again does not reset the rate limiter, so every worker may call this
-     * method at startup.
-     *
-     * <p>The rate counts the tasks of a transaction across groups from their reservation, so a slow
-     * commit can exceed it by one burst. To avoid that, take the tasks before the transaction.
+     * <p><code>rate</code> tasks start in <code>per</code>, at even intervals. After an idle time,
+     * <code>burst</code> tasks may start together. Workers have at most <code>running</code> tasks at
+     * once. Setting the same rate again does not reset the rate limiter.
      *
      * @param options <code>rate</code> (Long), <code>per</code> (Duration), <code>burst</code> (Long),
      * <code>running</code> (Long), <code>timeout</code>
@@ -177,8 +180,74 @@ public final class DistributedWorkQueue<V> {
     }
 
     /**
+     * Like <code>setLimits</code>, but limits each lane separately, also that of the tasks without a
+     * lane. A lane at its limit delays no other.
+     *
+     * <p>With <code>lane</code>, the call sets that lane's own limits, which replace the general ones.
+     * Where it has no <code>rate</code> or no <code>running</code> of its own, the general one applies.
+     * <code>running=0</code> stops a lane.
+     *
+     * @param options <code>lane</code> (String), <code>rate</code> (Long), <code>per</code> (Duration),
+     * <code>burst</code> (Long), <code>running</code> (Long), <code>timeout</code>
+     */
+    public void setLaneLimits(Option... options) {
+        step().setLaneLimits(options).call();
+    }
+
+    /**
+     * Returns the limits that apply to a lane. Without <code>lane</code>, returns the general ones.
+     *
+     * @param options <code>lane</code> (String), <code>read</code> (ReadLevel), <code>timeout</code>
+     */
+    public WorkLimits laneLimits(Option... options) {
+        return step().laneLimits(options).call();
+    }
+
+    /**
+     * Returns the <code>n</code> named lanes that have the most tasks, without counting dead letters. It
+     * takes one round trip for each 1,000 lanes of the queue.
+     *
+     * @param options <code>n</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
+     */
+    public List<LaneStats> busiestLanes(Option... options) {
+        return step().busiestLanes(options).call();
+    }
+
+    /**
+     * Gives workers no further task until <code>resume</code>. They keep the tasks that they have.
+     * Submissions, delays and times to live go on, and the limits stay.
+     *
+     * @param options <code>timeout</code>
+     */
+    public void pause(Option... options) {
+        step().pause(options).call();
+    }
+
+    /**
+     * Ends a <code>pause</code>.
+     *
+     * @param options <code>timeout</code>
+     */
+    public void resume(Option... options) {
+        step().resume(options).call();
+    }
+
+    /**
+     * Waits until a task that was submitted with <code>keepResult</code> is completed, and returns its
+     * result. Throws TaskFailedException if the task is a dead letter, has expired or was removed. Throws
+     * NotFoundException at once if the id is unknown, if the task has no <code>keepResult</code>, or if
+     * that time is over.
+     *
+     * @param options <code>timeout</code>
+     */
+    public V result(long id, Option... options) {
+        return step().result(id, options).call();
+    }
+
+    /**
      * Makes a dead letter or a delayed task ready at once. The task's attempt count is reset, and its
-     * time to live is removed. Returns false if the task is neither dead nor delayed.
+     * time to live is removed. A dead letter goes to the end of its sequence, and behind the tasks that
+     * have its key. Returns false if the task is neither dead nor delayed.
      *
      * @param options <code>timeout</code>
      */
@@ -187,8 +256,9 @@ public final class DistributedWorkQueue<V> {
     }
 
     /**
-     * Removes a task in any state. A worker that has it cannot complete it any more, but is not
-     * interrupted. Returns false if there is no such task.
+     * Removes a task in any state. Returns false if there is no such task.
+     *
+     * <p>A worker that has the task loses it: see <code>Task</code>.
      *
      * @param options <code>timeout</code>
      */
@@ -207,7 +277,7 @@ public final class DistributedWorkQueue<V> {
     }
 
     /**
-     * Returns the numbers of tasks by state, and of waiting workers.
+     * Returns the numbers of tasks by state and of waiting workers, and whether the queue is paused.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */
@@ -225,11 +295,12 @@ public final class DistributedWorkQueue<V> {
     }
 
     /**
-     * Removes all tasks at once, also those that workers have, and the dead letters. Returns nothing.
+     * Removes all tasks at once, also those that workers have, and the dead letters. Returns nothing. It
+     * interrupts no worker, and keeps the results of earlier tasks.
      *
-     * <p>With <code>waitingOnly</code> it removes only ready and delayed tasks, and returns their number.
-     * That takes one round trip per 100 tasks. Workers may take some of those tasks meanwhile, and tasks
-     * that are submitted meanwhile stay.
+     * <p>With <code>waitingOnly</code> it removes only ready, delayed and blocked tasks, and returns
+     * their number. That takes one round trip per 100 tasks. Workers may take some of those tasks
+     * meanwhile, and tasks that are submitted meanwhile stay.
      *
      * @param options <code>waitingOnly</code> (Boolean), <code>timeout</code>
      */
@@ -318,26 +389,39 @@ public final class DistributedWorkQueue<V> {
     }
 
     /**
-     * Takes one task after another, until an interrupt or an error ends that with an exception. It outlasts lost
-     * sessions. A task is completed when the worker returns. If the worker throws, that is logged, and the task
-     * is tried again after {@code retryIn}; an {@code Error} also ends this call. The options are those of
-     * {@code take}.
+     * Passes each task to the worker, until an interrupt or an error ends that with an exception. It outlasts
+     * lost sessions. A task is completed when the worker returns. If the worker throws, that is logged, and the
+     * task is tried again after {@code retryIn}; an {@code Error} also ends this call. The pause doubles with
+     * each failure, up to a minute, and is cut by a random share of up to a quarter. A {@code retryIn} of a
+     * minute or more is exact. The worker may also end the task itself: to store a result, to choose the pause,
+     * or to retry later without using an attempt.
+     *
+     * <p>The options are {@link Option#concurrency} and those of {@code takeMany}. With {@code concurrency}, up
+     * to that many tasks run at once, each in a virtual thread that is interrupted if its task is lost or
+     * removed. One request takes tasks for all free slots, and one completes all that have finished meanwhile.
+     * An interrupt of the calling thread interrupts all workers. The call always waits for them before it ends.
+     *
+     * <p>Without {@code concurrency}, the calling thread runs one task after another. Do not interrupt it from a
+     * task's {@code onLost}: one late task would end this call. Check {@code isValid} instead.
      *
      * <p>The task of an interrupted worker returns to its queue, and uses no attempt. So a worker that
      * catches {@code InterruptedException} must restore the flag, or throw an exception with that cause.
-     * Do not interrupt the worker from a task's {@code onLost}: one late task would end this call. Check
-     * {@code isValid} instead.
      */
     public void work(Duration retryIn, Consumer<Task<V>> worker, Option... options) {
         work(retryIn, worker, new CompletableFuture<>(), options);
     }
 
     /**
-     * Like the other {@code work}, but returns once {@code stop} has ended in any way. The worker first finishes
-     * the task that it has.
+     * Like the other {@code work}, but returns once {@code stop} has ended in any way. The workers first finish
+     * the tasks that they have.
      */
     public void work(Duration retryIn, Consumer<Task<V>> worker, CompletionStage<?> stop, Option... options) {
-        new Working<>(() -> step().take(options), retryIn, worker).runUntil(stop);
+        new Working<>(this, retryIn, worker, options).runUntil(stop);
+    }
+
+    /** Like the other {@code result}, for a result whose class is not that of the tasks. */
+    public <R> R result(long id, Class<R> type, Option... options) {
+        return new DistributedWorkQueue<R>(target, target.link().values.codec(type, false)).result(id, options);
     }
 
     /**
@@ -362,12 +446,21 @@ public final class DistributedWorkQueue<V> {
          * get it slightly after its expiry time. An assigned task and a dead letter do not expire. If an
          * assigned task returns to the queue after its expiry time, it is removed.
          *
-         * <p>While a task with the same <code>key</code> is ready, delayed or assigned, the call changes
-         * nothing, and returns that task's id. The key is free again once the task is completed, removed,
-         * expired or dead.
+         * <p>Within a priority, each <code>lane</code> that has a ready task gets a turn in rotation. Tasks
+         * without a lane form one lane. <code>setLaneLimits</code> limits each lane.
+         *
+         * <p>The tasks of a <code>sequence</code> run one at a time, in the order of their submission,
+         * whatever their lanes and priorities. The names of lanes and sequences have up to 255 bytes.
+         *
+         * <p>While a task with the same <code>key</code> waits, the call adds nothing, and returns that
+         * task's id. If that task is running, the call adds one task, which waits for it as in a sequence.
+         *
+         * <p>With <code>keepResult</code>, the queue keeps the task's outcome for that many seconds after its
+         * end, for <code>result</code>. A duplicate of a waiting task can lengthen that time.
          *
          * @param options <code>priority</code> (Long), <code>delay</code> (Duration), <code>ttl</code>
-         * (Duration), <code>key</code> (String), <code>timeout</code>
+         * (Duration), <code>key</code> (String), <code>lane</code> (String), <code>sequence</code> (String),
+         * <code>keepResult</code> (Duration), <code>timeout</code>
          */
         public CompletableFuture<Long> submit(V value, Option... options) {
             return step().submit(value, options).start();
@@ -375,9 +468,10 @@ public final class DistributedWorkQueue<V> {
 
         /**
          * Adds a task for each value and returns their ids. The tasks are sent in commands of up to 200 tasks
-         * and 1 MiB. Each command is atomic.
+         * and 1 MiB. Each command is atomic. The options are those of <code>submit</code>.
          *
          * @param options <code>priority</code> (Long), <code>delay</code> (Duration), <code>ttl</code>
+         * (Duration), <code>lane</code> (String), <code>sequence</code> (String), <code>keepResult</code>
          * (Duration), <code>timeout</code>
          */
         public CompletableFuture<List<Long>> submitMany(Collection<? extends V> values, Option... options) {
@@ -389,8 +483,8 @@ public final class DistributedWorkQueue<V> {
          *
          * <p>After <code>limit</code> seconds another worker gets the task, even if this one is alive, unless
          * the task is finished or <code>extend</code> was called. Use <code>limit</code> for work that may
-         * hang. If neither <code>retryIn</code> nor <code>retryMax</code> is given in Python, the pause is
-         * one second. After the tenth attempt, that default pause doubles each time, up to a minute.
+         * hang. <code>retryMax</code> sets that maximum, and lets a given <code>retryIn</code> double too.
+         * Such growing pauses are shortened by up to a quarter at random.
          *
          * <p>Throws SessionLostException if the lease is lost while waiting, and OverloadedException if too
          * many workers wait. A cancelled call leaves the queue as it was. Cancelling may take up to a second.
@@ -402,8 +496,8 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Takes a task without waiting. Returns nothing if no task is ready, if other workers wait, or if the
-         * queue's limits permit none. The arguments are those of <code>take</code>.
+         * Takes a task without waiting. Returns nothing if no task is ready, if other workers wait, or if a
+         * pause or the limits permit none. The arguments are those of <code>take</code>.
          *
          * @param options <code>limit</code> (Duration), <code>timeout</code>
          */
@@ -447,21 +541,12 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Limits how many tasks all workers together get from now on. Replaces the previous limits. nothing
-         * means no limit.
+         * Limits how many tasks all workers together get from now on. A limit that the call does not name
+         * stays as it is, and -1 removes one.
          *
-         * <p>- <code>rate</code> tasks start in <code>per</code> seconds, at even intervals. Each attempt
-         * counts. After a pause, <code>burst</code> tasks may start together: by default one, plus as many as
-         * the rate allows in 50 ms.
-         *
-         * <p>- Workers have at most <code>running</code> tasks at once. 0 pauses the queue. Workers keep the
-         * tasks that they already have.
-         *
-         * <p>Setting the same rate again does not reset the rate limiter, so every worker may call this
-         * method at startup.
-         *
-         * <p>The rate counts the tasks of a transaction across groups from their reservation, so a slow
-         * commit can exceed it by one burst. To avoid that, take the tasks before the transaction.
+         * <p><code>rate</code> tasks start in <code>per</code>, at even intervals. After an idle time,
+         * <code>burst</code> tasks may start together. Workers have at most <code>running</code> tasks at
+         * once. Setting the same rate again does not reset the rate limiter.
          *
          * @param options <code>rate</code> (Long), <code>per</code> (Duration), <code>burst</code> (Long),
          * <code>running</code> (Long), <code>timeout</code>
@@ -480,8 +565,74 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
+         * Like <code>setLimits</code>, but limits each lane separately, also that of the tasks without a
+         * lane. A lane at its limit delays no other.
+         *
+         * <p>With <code>lane</code>, the call sets that lane's own limits, which replace the general ones.
+         * Where it has no <code>rate</code> or no <code>running</code> of its own, the general one applies.
+         * <code>running=0</code> stops a lane.
+         *
+         * @param options <code>lane</code> (String), <code>rate</code> (Long), <code>per</code> (Duration),
+         * <code>burst</code> (Long), <code>running</code> (Long), <code>timeout</code>
+         */
+        public CompletableFuture<Void> setLaneLimits(Option... options) {
+            return step().setLaneLimits(options).start();
+        }
+
+        /**
+         * Returns the limits that apply to a lane. Without <code>lane</code>, returns the general ones.
+         *
+         * @param options <code>lane</code> (String), <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public CompletableFuture<WorkLimits> laneLimits(Option... options) {
+            return step().laneLimits(options).start();
+        }
+
+        /**
+         * Returns the <code>n</code> named lanes that have the most tasks, without counting dead letters. It
+         * takes one round trip for each 1,000 lanes of the queue.
+         *
+         * @param options <code>n</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public CompletableFuture<List<LaneStats>> busiestLanes(Option... options) {
+            return step().busiestLanes(options).start();
+        }
+
+        /**
+         * Gives workers no further task until <code>resume</code>. They keep the tasks that they have.
+         * Submissions, delays and times to live go on, and the limits stay.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Void> pause(Option... options) {
+            return step().pause(options).start();
+        }
+
+        /**
+         * Ends a <code>pause</code>.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Void> resume(Option... options) {
+            return step().resume(options).start();
+        }
+
+        /**
+         * Waits until a task that was submitted with <code>keepResult</code> is completed, and returns its
+         * result. Throws TaskFailedException if the task is a dead letter, has expired or was removed. Throws
+         * NotFoundException at once if the id is unknown, if the task has no <code>keepResult</code>, or if
+         * that time is over.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<V> result(long id, Option... options) {
+            return step().result(id, options).start();
+        }
+
+        /**
          * Makes a dead letter or a delayed task ready at once. The task's attempt count is reset, and its
-         * time to live is removed. Returns false if the task is neither dead nor delayed.
+         * time to live is removed. A dead letter goes to the end of its sequence, and behind the tasks that
+         * have its key. Returns false if the task is neither dead nor delayed.
          *
          * @param options <code>timeout</code>
          */
@@ -490,8 +641,9 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Removes a task in any state. A worker that has it cannot complete it any more, but is not
-         * interrupted. Returns false if there is no such task.
+         * Removes a task in any state. Returns false if there is no such task.
+         *
+         * <p>A worker that has the task loses it: see <code>Task</code>.
          *
          * @param options <code>timeout</code>
          */
@@ -510,7 +662,7 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Returns the numbers of tasks by state, and of waiting workers.
+         * Returns the numbers of tasks by state and of waiting workers, and whether the queue is paused.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -528,11 +680,12 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Removes all tasks at once, also those that workers have, and the dead letters. Returns nothing.
+         * Removes all tasks at once, also those that workers have, and the dead letters. Returns nothing. It
+         * interrupts no worker, and keeps the results of earlier tasks.
          *
-         * <p>With <code>waitingOnly</code> it removes only ready and delayed tasks, and returns their number.
-         * That takes one round trip per 100 tasks. Workers may take some of those tasks meanwhile, and tasks
-         * that are submitted meanwhile stay.
+         * <p>With <code>waitingOnly</code> it removes only ready, delayed and blocked tasks, and returns
+         * their number. That takes one round trip per 100 tasks. Workers may take some of those tasks
+         * meanwhile, and tasks that are submitted meanwhile stay.
          *
          * @param options <code>waitingOnly</code> (Boolean), <code>timeout</code>
          */
@@ -597,12 +750,21 @@ public final class DistributedWorkQueue<V> {
          * get it slightly after its expiry time. An assigned task and a dead letter do not expire. If an
          * assigned task returns to the queue after its expiry time, it is removed.
          *
-         * <p>While a task with the same <code>key</code> is ready, delayed or assigned, the call changes
-         * nothing, and returns that task's id. The key is free again once the task is completed, removed,
-         * expired or dead.
+         * <p>Within a priority, each <code>lane</code> that has a ready task gets a turn in rotation. Tasks
+         * without a lane form one lane. <code>setLaneLimits</code> limits each lane.
+         *
+         * <p>The tasks of a <code>sequence</code> run one at a time, in the order of their submission,
+         * whatever their lanes and priorities. The names of lanes and sequences have up to 255 bytes.
+         *
+         * <p>While a task with the same <code>key</code> waits, the call adds nothing, and returns that
+         * task's id. If that task is running, the call adds one task, which waits for it as in a sequence.
+         *
+         * <p>With <code>keepResult</code>, the queue keeps the task's outcome for that many seconds after its
+         * end, for <code>result</code>. A duplicate of a waiting task can lengthen that time.
          *
          * @param options <code>priority</code> (Long), <code>delay</code> (Duration), <code>ttl</code>
-         * (Duration), <code>key</code> (String), <code>timeout</code>
+         * (Duration), <code>key</code> (String), <code>lane</code> (String), <code>sequence</code> (String),
+         * <code>keepResult</code> (Duration), <code>timeout</code>
          */
         public Step<Long> submit(V value, Option... options) {
             return new Request(target, "/quorate.v1.WorkQueueService/Submit", Request.Mode.WRITE, options)
@@ -611,15 +773,19 @@ public final class DistributedWorkQueue<V> {
                 .option(4, Codec.SECONDS, "delay")
                 .option(5, Codec.SECONDS, "ttl")
                 .option(6, Codec.STR, "key")
+                .optionSince(5, 7, Codec.STR, "lane")
+                .optionSince(5, 8, Codec.STR, "sequence")
+                .optionSince(5, 9, Codec.SECONDS, "keepResult")
                 .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
 
         /**
          * Adds a task for each value and returns their ids. The tasks are sent in commands of up to 200 tasks
-         * and 1 MiB. Each command is atomic.
+         * and 1 MiB. Each command is atomic. The options are those of <code>submit</code>.
          *
          * @param options <code>priority</code> (Long), <code>delay</code> (Duration), <code>ttl</code>
+         * (Duration), <code>lane</code> (String), <code>sequence</code> (String), <code>keepResult</code>
          * (Duration), <code>timeout</code>
          */
         public Step<List<Long>> submitMany(Collection<? extends V> values, Option... options) {
@@ -628,6 +794,9 @@ public final class DistributedWorkQueue<V> {
                 .option(3, Codec.INT, "priority")
                 .option(4, Codec.SECONDS, "delay")
                 .option(5, Codec.SECONDS, "ttl")
+                .optionSince(5, 6, Codec.STR, "lane")
+                .optionSince(5, 7, Codec.STR, "sequence")
+                .optionSince(5, 8, Codec.SECONDS, "keepResult")
                 .step(in -> in.list(1, Codec.INT));
         }
 
@@ -636,8 +805,8 @@ public final class DistributedWorkQueue<V> {
          *
          * <p>After <code>limit</code> seconds another worker gets the task, even if this one is alive, unless
          * the task is finished or <code>extend</code> was called. Use <code>limit</code> for work that may
-         * hang. If neither <code>retryIn</code> nor <code>retryMax</code> is given in Python, the pause is
-         * one second. After the tenth attempt, that default pause doubles each time, up to a minute.
+         * hang. <code>retryMax</code> sets that maximum, and lets a given <code>retryIn</code> double too.
+         * Such growing pauses are shortened by up to a quarter at random.
          *
          * <p>Throws SessionLostException if the lease is lost while waiting, and OverloadedException if too
          * many workers wait. A cancelled call leaves the queue as it was. Cancelling may take up to a second.
@@ -654,8 +823,8 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Takes a task without waiting. Returns nothing if no task is ready, if other workers wait, or if the
-         * queue's limits permit none. The arguments are those of <code>take</code>.
+         * Takes a task without waiting. Returns nothing if no task is ready, if other workers wait, or if a
+         * pause or the limits permit none. The arguments are those of <code>take</code>.
          *
          * @param options <code>limit</code> (Duration), <code>timeout</code>
          */
@@ -715,21 +884,12 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Limits how many tasks all workers together get from now on. Replaces the previous limits. nothing
-         * means no limit.
+         * Limits how many tasks all workers together get from now on. A limit that the call does not name
+         * stays as it is, and -1 removes one.
          *
-         * <p>- <code>rate</code> tasks start in <code>per</code> seconds, at even intervals. Each attempt
-         * counts. After a pause, <code>burst</code> tasks may start together: by default one, plus as many as
-         * the rate allows in 50 ms.
-         *
-         * <p>- Workers have at most <code>running</code> tasks at once. 0 pauses the queue. Workers keep the
-         * tasks that they already have.
-         *
-         * <p>Setting the same rate again does not reset the rate limiter, so every worker may call this
-         * method at startup.
-         *
-         * <p>The rate counts the tasks of a transaction across groups from their reservation, so a slow
-         * commit can exceed it by one burst. To avoid that, take the tasks before the transaction.
+         * <p><code>rate</code> tasks start in <code>per</code>, at even intervals. After an idle time,
+         * <code>burst</code> tasks may start together. Workers have at most <code>running</code> tasks at
+         * once. Setting the same rate again does not reset the rate limiter.
          *
          * @param options <code>rate</code> (Long), <code>per</code> (Duration), <code>burst</code> (Long),
          * <code>running</code> (Long), <code>timeout</code>
@@ -756,8 +916,97 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
+         * Like <code>setLimits</code>, but limits each lane separately, also that of the tasks without a
+         * lane. A lane at its limit delays no other.
+         *
+         * <p>With <code>lane</code>, the call sets that lane's own limits, which replace the general ones.
+         * Where it has no <code>rate</code> or no <code>running</code> of its own, the general one applies.
+         * <code>running=0</code> stops a lane.
+         *
+         * @param options <code>lane</code> (String), <code>rate</code> (Long), <code>per</code> (Duration),
+         * <code>burst</code> (Long), <code>running</code> (Long), <code>timeout</code>
+         */
+        public Step<Void> setLaneLimits(Option... options) {
+            return new Request(target, "/quorate.v1.WorkQueueService/SetLaneLimits", Request.Mode.WRITE, options)
+                .option(2, Codec.STR, "lane")
+                .option(3, Codec.INT, "rate")
+                .option(4, Codec.SECONDS, "per")
+                .option(5, Codec.INT, "burst")
+                .option(6, Codec.INT, "running")
+                .turn(Order.Turn.WRITE)
+                .step(in -> null);
+        }
+
+        /**
+         * Returns the limits that apply to a lane. Without <code>lane</code>, returns the general ones.
+         *
+         * @param options <code>lane</code> (String), <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public Step<WorkLimits> laneLimits(Option... options) {
+            return new Request(target, "/quorate.v1.WorkQueueService/LaneLimits", Request.Mode.READ, options)
+                .option(2, Codec.STR, "lane")
+                .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
+                .step(in -> in.one(1, Wire.ofWorkLimits()));
+        }
+
+        /**
+         * Returns the <code>n</code> named lanes that have the most tasks, without counting dead letters. It
+         * takes one round trip for each 1,000 lanes of the queue.
+         *
+         * @param options <code>n</code> (Long), <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public Step<List<LaneStats>> busiestLanes(Option... options) {
+            return new Request(target, "/quorate.v1.WorkQueueService/BusiestLanes", Request.Mode.READ, options)
+                .option(2, Codec.INT, "n")
+                .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
+                .step(in -> in.list(1, Wire.ofLaneStats()));
+        }
+
+        /**
+         * Gives workers no further task until <code>resume</code>. They keep the tasks that they have.
+         * Submissions, delays and times to live go on, and the limits stay.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Void> pause(Option... options) {
+            return new Request(target, "/quorate.v1.WorkQueueService/Pause", Request.Mode.WRITE, options)
+                .turn(Order.Turn.WRITE)
+                .step(in -> null);
+        }
+
+        /**
+         * Ends a <code>pause</code>.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Void> resume(Option... options) {
+            return new Request(target, "/quorate.v1.WorkQueueService/Resume", Request.Mode.WRITE, options)
+                .turn(Order.Turn.WRITE)
+                .step(in -> null);
+        }
+
+        /**
+         * Waits until a task that was submitted with <code>keepResult</code> is completed, and returns its
+         * result. Throws TaskFailedException if the task is a dead letter, has expired or was removed. Throws
+         * NotFoundException at once if the id is unknown, if the task has no <code>keepResult</code>, or if
+         * that time is over.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<V> result(long id, Option... options) {
+            return new Request(target, "/quorate.v1.WorkQueueService/Result", Request.Mode.READ, options)
+                .put(2, Codec.INT, id, "id")
+                .turn(Order.Turn.READ_AND_WAIT)
+                .waiting()
+                .step(in -> in.one(1, v));
+        }
+
+        /**
          * Makes a dead letter or a delayed task ready at once. The task's attempt count is reset, and its
-         * time to live is removed. Returns false if the task is neither dead nor delayed.
+         * time to live is removed. A dead letter goes to the end of its sequence, and behind the tasks that
+         * have its key. Returns false if the task is neither dead nor delayed.
          *
          * @param options <code>timeout</code>
          */
@@ -769,8 +1018,9 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Removes a task in any state. A worker that has it cannot complete it any more, but is not
-         * interrupted. Returns false if there is no such task.
+         * Removes a task in any state. Returns false if there is no such task.
+         *
+         * <p>A worker that has the task loses it: see <code>Task</code>.
          *
          * @param options <code>timeout</code>
          */
@@ -796,7 +1046,7 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Returns the numbers of tasks by state, and of waiting workers.
+         * Returns the numbers of tasks by state and of waiting workers, and whether the queue is paused.
          *
          * @param options <code>read</code> (ReadLevel), <code>timeout</code>
          */
@@ -820,11 +1070,12 @@ public final class DistributedWorkQueue<V> {
         }
 
         /**
-         * Removes all tasks at once, also those that workers have, and the dead letters. Returns nothing.
+         * Removes all tasks at once, also those that workers have, and the dead letters. Returns nothing. It
+         * interrupts no worker, and keeps the results of earlier tasks.
          *
-         * <p>With <code>waitingOnly</code> it removes only ready and delayed tasks, and returns their number.
-         * That takes one round trip per 100 tasks. Workers may take some of those tasks meanwhile, and tasks
-         * that are submitted meanwhile stay.
+         * <p>With <code>waitingOnly</code> it removes only ready, delayed and blocked tasks, and returns
+         * their number. That takes one round trip per 100 tasks. Workers may take some of those tasks
+         * meanwhile, and tasks that are submitted meanwhile stay.
          *
          * @param options <code>waitingOnly</code> (Boolean), <code>timeout</code>
          */

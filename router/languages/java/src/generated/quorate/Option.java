@@ -23,6 +23,13 @@ public final class Option {
     }
 
     /**
+     * The most tasks that a work queue's <code>work</code> runs at once.
+     */
+    public static Option concurrency(long concurrency) {
+        return new Option("concurrency", concurrency);
+    }
+
+    /**
      * The argument <code>acrossGroups</code>, which each method that has it describes.
      */
     public static Option acrossGroups(boolean acrossGroups) {
@@ -83,6 +90,13 @@ public final class Option {
      */
     public static Option changes(long changes) {
         return new Option("changes", changes);
+    }
+
+    /**
+     * The argument <code>cost</code>, which each method that has it describes.
+     */
+    public static Option cost(long cost) {
+        return new Option("cost", cost);
     }
 
     /**
@@ -184,6 +198,13 @@ public final class Option {
     }
 
     /**
+     * The argument <code>keepResult</code>, which each method that has it describes.
+     */
+    public static Option keepResult(Duration keepResult) {
+        return new Option("keepResult", keepResult);
+    }
+
+    /**
      * The argument <code>key</code>, which each method that has it describes.
      */
     public static Option key(Object key) {
@@ -195,6 +216,13 @@ public final class Option {
      */
     public static Option kind(String kind) {
         return new Option("kind", kind);
+    }
+
+    /**
+     * The argument <code>lane</code>, which each method that has it describes.
+     */
+    public static Option lane(String lane) {
+        return new Option("lane", lane);
     }
 
     /**
@@ -352,6 +380,13 @@ public final class Option {
     }
 
     /**
+     * The argument <code>result</code>, which each method that has it describes.
+     */
+    public static Option result(Object result) {
+        return new Option("result", result);
+    }
+
+    /**
      * The argument <code>retryIn</code>, which each method that has it describes.
      */
     public static Option retryIn(Duration retryIn) {
@@ -377,6 +412,13 @@ public final class Option {
      */
     public static Option running(long running) {
         return new Option("running", running);
+    }
+
+    /**
+     * The argument <code>sequence</code>, which each method that has it describes.
+     */
+    public static Option sequence(String sequence) {
+        return new Option("sequence", sequence);
     }
 
     /**

@@ -521,6 +521,7 @@ public class Primitives {
      * order in which they were submitted. A task that is returned takes its old place. A task that keeps
      * failing moves behind the ready tasks of the same priority. From its third attempt on, that happens
      * whenever its retry delay or its timeout ends. It also happens after the task has lost ten workers.
+     * A task's <code>lane</code> and <code>sequence</code> change this order: see <code>submit</code>.
      *
      * <p><code>attempts</code> (at least 1) limits how often a task may fail, if it is given when the
      * queue is created. After that many failures, the task becomes a dead letter:
@@ -532,7 +533,8 @@ public class Primitives {
      *
      * <p>An attempt does not count as failed if its worker is stopped, killed or partitioned. But a task
      * may crash its workers: if <code>attempts</code> is given, a task that has lost 10 workers is a dead
-     * letter, too, and its <code>reason</code> says so.
+     * letter, too, and its <code>reason</code> says so. So that it takes no other task with it, a worker
+     * gets only a few tasks at a time that have lost several workers, and after five losses only one.
      *
      * <p>A task can be any value that a map accepts. Every call waits for the cluster and fails with
      * <code>QuorateError</code> if that fails. <code>read</code> sets the consistency level of a read;
@@ -567,6 +569,7 @@ public class Primitives {
      * order in which they were submitted. A task that is returned takes its old place. A task that keeps
      * failing moves behind the ready tasks of the same priority. From its third attempt on, that happens
      * whenever its retry delay or its timeout ends. It also happens after the task has lost ten workers.
+     * A task's <code>lane</code> and <code>sequence</code> change this order: see <code>submit</code>.
      *
      * <p><code>attempts</code> (at least 1) limits how often a task may fail, if it is given when the
      * queue is created. After that many failures, the task becomes a dead letter:
@@ -578,7 +581,8 @@ public class Primitives {
      *
      * <p>An attempt does not count as failed if its worker is stopped, killed or partitioned. But a task
      * may crash its workers: if <code>attempts</code> is given, a task that has lost 10 workers is a dead
-     * letter, too, and its <code>reason</code> says so.
+     * letter, too, and its <code>reason</code> says so. So that it takes no other task with it, a worker
+     * gets only a few tasks at a time that have lost several workers, and after five losses only one.
      *
      * <p>A task can be any value that a map accepts. Every call waits for the cluster and fails with
      * <code>QuorateError</code> if that fails. <code>read</code> sets the consistency level of a read;
@@ -959,6 +963,44 @@ public class Primitives {
             .option(5, Codec.INT, "block")
             .option(6, Wire.ofReadLevel(), "read");
         return new DistributedIdGenerator(opened.target());
+    }
+
+    /**
+     * Limits how often calls pass for each key, among all clients.
+     *
+     * <p>A key regains <code>rate</code> in <code>per</code> seconds, evenly, and saves up at most
+     * <code>burst</code>, which is <code>rate</code> by default. So in any time t, calls with a total
+     * cost of at most <code>burst + rate * t / per</code> pass for a key, also across restarts and
+     * failovers. A call that is refused, or cancelled while it waits, uses nothing up.
+     *
+     * <p>The rate belongs to the handle, so a deploy can change it. Handles with different rates share a
+     * key's time: a call uses up <code>cost / rate</code> of its own <code>per</code>. No handle exceeds
+     * its own limit, and the calls of a slow handle delay those of a fast one.
+     *
+     * <p>Keys are str, bytes or int, like those of a map. A key takes no space once it has its whole
+     * burst again. A rate limit has 16 partitions by default. When you create it, <code>partitions</code>
+     * sets another count (1 to 1,024), and <code>pinned</code> gives it a single partition.
+     *
+     * <p>A full disk or quota refuses calls only if the limit needs more than a minute to regain its
+     * burst.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String), <code>rate</code>
+     * (Long), <code>per</code> (Duration), <code>burst</code> (Long), <code>partitions</code> (Long),
+     * <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
+     */
+    public <K> DistributedRateLimit<K> rateLimit(String name, Class<K> keyType, Option... options) {
+        Codec<K> k = target.link().values.codec(keyType, true);
+        var opened = new Request(target, "rateLimit", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Codec.INT, "rate")
+            .option(6, Codec.SECONDS, "per")
+            .option(7, Codec.INT, "burst")
+            .option(8, Codec.INT, "partitions")
+            .option(9, Codec.BOOL, "pinned")
+            .option(10, Wire.ofReadLevel(), "read");
+        return new DistributedRateLimit<K>(opened.target(), k);
     }
 
     /**

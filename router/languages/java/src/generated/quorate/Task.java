@@ -11,8 +11,7 @@ import java.util.concurrent.CompletableFuture;
  *
  * <p>If the call that took the task had to wait, the client does not know exactly when the timeout
  * began. It assumes that the answer took at most a tenth of the timeout to arrive. After
- * <code>extend</code>, no such estimate is needed. If the task is removed or its queue is cleared, no
- * other worker gets the task. This worker learns of the removal when it finishes or extends the task.
+ * <code>extend</code>, no such estimate is needed.
  *
  * <p>An error that looks like a shutdown uses no attempt, so its task can stop one worker after
  * another. Such errors are <code>sys.exit(0)</code> and your own subclasses of
@@ -54,6 +53,43 @@ public final class Task<V> extends Held {
     }
 
     /**
+     * How many earlier attempts have failed or timed out. Attempts whose worker was lost do not count.
+     */
+    public long failures() {
+        return fields.decode(in -> in.one(9, Codec.INT));
+    }
+
+    /**
+     * The lane that the task was submitted with; empty if it has none.
+     */
+    public String lane() {
+        return fields.decode(in -> in.one(10, Codec.STR));
+    }
+
+    /**
+     * The sequence that the task was submitted with; empty if it has none.
+     */
+    public String sequence() {
+        return fields.decode(in -> in.one(11, Codec.STR));
+    }
+
+    /**
+     * Whether the queue keeps the task's result.
+     */
+    public boolean keepsResult() {
+        return fields.decode(in -> in.one(12, Codec.BOOL));
+    }
+
+    /**
+     * Whether the queue or any of its lanes had a limit when the task was taken. If so, a worker should
+     * take only tasks that it can start at once. It is always true until <code>quorate cluster
+     * upgrade</code>.
+     */
+    public boolean isLimited() {
+        return fields.decode(in -> in.one(13, Codec.BOOL));
+    }
+
+    /**
      * The priority that the task was submitted with.
      */
     public long priority() {
@@ -71,10 +107,25 @@ public final class Task<V> extends Held {
     /**
      * Removes the task from the queue. Returns false if the worker does not have it any more.
      *
-     * @param options <code>timeout</code>
+     * <p>If the task was submitted with <code>keepResult</code>, the queue keeps <code>result</code> for
+     * <code>result</code>. Otherwise <code>result</code> is ignored.
+     *
+     * @param options <code>result</code> (V), <code>timeout</code>
      */
     public boolean complete(Option... options) {
         return step().complete(options).call();
+    }
+
+    /**
+     * Returns the task to its place in the queue, without using an attempt. Workers get it again after
+     * <code>delay</code> seconds. Returns false if the worker does not have it any more.
+     *
+     * <p>If the call is cancelled, the release continues in the background.
+     *
+     * @param options <code>delay</code> (Duration), <code>timeout</code>
+     */
+    public boolean release(Option... options) {
+        return step().release(options).bounded().call();
     }
 
     /**
@@ -104,17 +155,6 @@ public final class Task<V> extends Held {
         return step().extend(limit, options).call();
     }
 
-    /**
-     * Releases the grant and waits for the cluster. Returns false if it was already lost or released.
-     *
-     * <p>If the call is cancelled, the release continues in the background.
-     *
-     * @param options <code>timeout</code>
-     */
-    public boolean release(Option... options) {
-        return step().release(options).bounded().call();
-    }
-
     int valueHash() { return java.util.Arrays.hashCode(fields.one(Wire.TASK_VALUE, Codec.BYTES)); }
 
     /**
@@ -133,10 +173,25 @@ public final class Task<V> extends Held {
         /**
          * Removes the task from the queue. Returns false if the worker does not have it any more.
          *
-         * @param options <code>timeout</code>
+         * <p>If the task was submitted with <code>keepResult</code>, the queue keeps <code>result</code> for
+         * <code>result</code>. Otherwise <code>result</code> is ignored.
+         *
+         * @param options <code>result</code> (V), <code>timeout</code>
          */
         public CompletableFuture<Boolean> complete(Option... options) {
             return step().complete(options).start();
+        }
+
+        /**
+         * Returns the task to its place in the queue, without using an attempt. Workers get it again after
+         * <code>delay</code> seconds. Returns false if the worker does not have it any more.
+         *
+         * <p>If the call is cancelled, the release continues in the background.
+         *
+         * @param options <code>delay</code> (Duration), <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> release(Option... options) {
+            return step().release(options).bounded().start();
         }
 
         /**
@@ -165,17 +220,6 @@ public final class Task<V> extends Held {
         public CompletableFuture<Boolean> extend(Duration limit, Option... options) {
             return step().extend(limit, options).start();
         }
-
-        /**
-         * Releases the grant and waits for the cluster. Returns false if it was already lost or released.
-         *
-         * <p>If the call is cancelled, the release continues in the background.
-         *
-         * @param options <code>timeout</code>
-         */
-        public CompletableFuture<Boolean> release(Option... options) {
-            return step().release(options).bounded().start();
-        }
     }
 
     /**
@@ -194,11 +238,32 @@ public final class Task<V> extends Held {
         /**
          * Removes the task from the queue. Returns false if the worker does not have it any more.
          *
-         * @param options <code>timeout</code>
+         * <p>If the task was submitted with <code>keepResult</code>, the queue keeps <code>result</code> for
+         * <code>result</code>. Otherwise <code>result</code> is ignored.
+         *
+         * @param options <code>result</code> (V), <code>timeout</code>
          */
         public Step<Boolean> complete(Option... options) {
             return new Request(target, "/quorate.v1.TaskService/Complete", Request.Mode.WRITE, options)
+                .optionSince(5, 2, target.link().values.any, "result")
                 .repeats(Request.Repeat.UNKNOWN_IF_FALSE)
+                .ends(List.of(Task.this))
+                .falseIfLost()
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Returns the task to its place in the queue, without using an attempt. Workers get it again after
+         * <code>delay</code> seconds. Returns false if the worker does not have it any more.
+         *
+         * <p>If the call is cancelled, the release continues in the background.
+         *
+         * @param options <code>delay</code> (Duration), <code>timeout</code>
+         */
+        public Step<Boolean> release(Option... options) {
+            return new Request(target, "/quorate.v1.TaskService/Release", Request.Mode.WRITE, options)
+                .optionSince(5, 2, Codec.SECONDS, "delay")
+                .repeats(Request.Repeat.ALWAYS_TRUE)
                 .ends(List.of(Task.this))
                 .falseIfLost()
                 .step(in -> in.one(1, Codec.BOOL));
@@ -238,21 +303,6 @@ public final class Task<V> extends Held {
                 .put(2, Codec.SECONDS, limit, "limit")
                 .repeats(Request.Repeat.PLAIN)
                 .limits(limit)
-                .falseIfLost()
-                .step(in -> in.one(1, Codec.BOOL));
-        }
-
-        /**
-         * Releases the grant and waits for the cluster. Returns false if it was already lost or released.
-         *
-         * <p>If the call is cancelled, the release continues in the background.
-         *
-         * @param options <code>timeout</code>
-         */
-        public Step<Boolean> release(Option... options) {
-            return new Request(target, "/quorate.v1.TaskService/Release", Request.Mode.WRITE, options)
-                .repeats(Request.Repeat.ALWAYS_TRUE)
-                .ends(List.of(Task.this))
                 .falseIfLost()
                 .step(in -> in.one(1, Codec.BOOL));
         }

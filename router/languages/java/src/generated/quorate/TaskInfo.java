@@ -9,8 +9,8 @@ package quorate;
  *
  * @param attempts How many times a worker has taken the task.
  *
- * @param state <code>ready</code>, <code>delayed</code>, <code>assigned</code> to a worker, or
- * <code>dead</code>.
+ * @param state <code>ready</code>, <code>delayed</code>, <code>blocked</code> by a task of its
+ * sequence or key, <code>assigned</code> to a worker, or <code>dead</code>.
  *
  * @param session The number of the worker's session in the queue's group; 0 if no worker has the
  * task.
@@ -19,6 +19,8 @@ package quorate;
  *
  * @param error The error with which a dead letter's last attempt failed, up to 500 bytes. It is empty
  * if that attempt ended without an error. It is also empty in a transaction's result.
+ *
+ * @param sequence The task's sequence. Like <code>lane</code>, it is empty if the task has none.
  */
 public record TaskInfo<V>(
     long id,
@@ -28,6 +30,8 @@ public record TaskInfo<V>(
     String state,
     long session,
     String reason,
-    String error
+    String error,
+    String lane,
+    String sequence
 ) {
 }

@@ -100,6 +100,7 @@ final class Wire {
             case "QuotaExceeded" -> new QuotaExceededException(message, retry);
             case "SessionClosing" -> new SessionClosingException(message, retry);
             case "SessionLost" -> new SessionLostException(message, retry);
+            case "TaskFailed" -> new TaskFailedException(message, retry);
             case "TooFewPermits" -> new TooFewPermitsException(message, retry);
             case "TooLarge" -> new TooLargeException(message, retry);
             case "TypeMismatch" -> new TypeMismatchException(message, retry);
@@ -413,6 +414,22 @@ final class Wire {
                 in.optional(4, Codec.INT)));
     }
 
+    static Codec<LaneStats> ofLaneStats() {
+        return Codec.message(
+            (out, it) -> out
+                .put(1, Codec.STR, it.name())
+                .put(2, Codec.INT, it.ready())
+                .put(3, Codec.INT, it.delayed())
+                .put(4, Codec.INT, it.blocked())
+                .put(5, Codec.INT, it.assigned()),
+            in -> new LaneStats(
+                in.one(1, Codec.STR),
+                in.one(2, Codec.INT),
+                in.one(3, Codec.INT),
+                in.one(4, Codec.INT),
+                in.one(5, Codec.INT)));
+    }
+
     static <V> Codec<TaskInfo<V>> ofTaskInfo(Codec<V> v) {
         return Codec.message(
             (out, it) -> out
@@ -423,7 +440,9 @@ final class Wire {
                 .put(5, Codec.STR, it.state())
                 .put(6, Codec.INT, it.session())
                 .put(7, Codec.STR, it.reason())
-                .put(8, Codec.STR, it.error()),
+                .put(8, Codec.STR, it.error())
+                .put(9, Codec.STR, it.lane())
+                .put(10, Codec.STR, it.sequence()),
             in -> new TaskInfo<V>(
                 in.one(1, Codec.INT),
                 in.one(2, v),
@@ -432,7 +451,9 @@ final class Wire {
                 in.one(5, Codec.STR),
                 in.one(6, Codec.INT),
                 in.one(7, Codec.STR),
-                in.one(8, Codec.STR)));
+                in.one(8, Codec.STR),
+                in.one(9, Codec.STR),
+                in.one(10, Codec.STR)));
     }
 
     static Codec<WorkStats> ofWorkStats() {
@@ -444,7 +465,9 @@ final class Wire {
                 .put(4, Codec.INT, it.dead())
                 .put(5, Codec.INT, it.waiting())
                 .put(6, Codec.INT, it.submitted())
-                .put(7, Codec.INT, it.completed()),
+                .put(7, Codec.INT, it.completed())
+                .put(8, Codec.INT, it.blocked())
+                .put(9, Codec.BOOL, it.paused()),
             in -> new WorkStats(
                 in.one(1, Codec.INT),
                 in.one(2, Codec.INT),
@@ -452,7 +475,9 @@ final class Wire {
                 in.one(4, Codec.INT),
                 in.one(5, Codec.INT),
                 in.one(6, Codec.INT),
-                in.one(7, Codec.INT)));
+                in.one(7, Codec.INT),
+                in.one(8, Codec.INT),
+                in.one(9, Codec.BOOL)));
     }
 
     static <V> Codec<WorkQueueEvent<V>> ofWorkQueueEvent(Codec<V> v) {
@@ -679,6 +704,18 @@ final class Wire {
         return Codec.message(
             null,
             in -> new Round(in));
+    }
+
+    static Codec<RateDecision> ofRateDecision() {
+        return Codec.message(
+            (out, it) -> out
+                .put(1, Codec.BOOL, it.allowed())
+                .put(2, Codec.INT, it.remaining())
+                .put(3, Codec.SECONDS, it.retryAfter()),
+            in -> new RateDecision(
+                in.one(1, Codec.BOOL),
+                in.one(2, Codec.INT),
+                in.one(3, Codec.SECONDS)));
     }
 
     static <V> Codec<LogEntry<V>> ofLogEntry(Codec<V> v) {

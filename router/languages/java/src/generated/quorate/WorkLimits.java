@@ -4,7 +4,7 @@ package quorate;
 import java.time.Duration;
 
 /**
- * The limits of a work queue; see <code>setLimits</code>.
+ * The limits of a work queue or of a lane; see <code>setLimits</code>.
  *
  * @param rate The most tasks that start in <code>per</code> seconds, or nothing for no limit. Null if
  * absent.

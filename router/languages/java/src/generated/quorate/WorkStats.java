@@ -9,6 +9,10 @@ package quorate;
  * @param submitted The number of tasks submitted since the queue was created.
  *
  * @param completed The number of tasks completed since the queue was created.
+ *
+ * @param blocked The number of tasks that wait for an earlier task of their sequence or key.
+ *
+ * @param paused Whether <code>pause</code> has paused the queue.
  */
 public record WorkStats(
     long ready,
@@ -17,6 +21,8 @@ public record WorkStats(
     long dead,
     long waiting,
     long submitted,
-    long completed
+    long completed,
+    long blocked,
+    boolean paused
 ) {
 }
