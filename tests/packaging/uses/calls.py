@@ -274,7 +274,12 @@ async def logs(log: quorate.Log[User]) -> None:
     await log.clear()
 
 
+async def age_of(task: quorate.Task[User]) -> int:
+    return task.value.age
+
+
 async def work_queues(jobs: quorate.WorkQueue[User]) -> None:
+    await jobs.serve(age_of, concurrency=9)
     number = await jobs.submit(ANN, priority=1)
     work: quorate.Work[User] = jobs.work(2)
     async for one in work:
