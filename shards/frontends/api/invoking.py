@@ -291,7 +291,7 @@ async def _retain(_: Session, retain: BoundMethod, /, **limits: Any) -> Any:
     return await retain(**{name: limit or None for name, limit in limits.items()})
 
 
-async def _set_limits(_: Session, set_limits: BoundMethod, **arguments: Any) -> Any:
+async def _set_limits(_: Session, set_limits: BoundMethod, /, **arguments: Any) -> Any:
     # An absent field keeps its limit, and 0 is a valid ``running``. So -1 stands for Python's None.
     removed = {name: None for name in ("rate", "running") if arguments.get(name) == -1}
     return await set_limits(**arguments | removed)
