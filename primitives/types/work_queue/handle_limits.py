@@ -36,8 +36,8 @@ def _check_limit(number: int, name: str, minimum: int) -> int:
     return number
 
 
-def encode_changes(rate: int | None, per: Duration, burst: int | None, running: int | None) -> list[Any]:
-    """Returns the arguments of CHANGE_LIMITS."""
+def encode_changes(rate: Any, per: Duration, burst: int | None, running: Any) -> list[Any]:
+    """Returns the arguments of CHANGE_LIMITS. ``rate`` and ``running`` are a number, None or ``KEEP``."""
     per_ms = to_ttl_ms(per, "per") if per is not None else 0
     if not per_ms:
         raise TypeError("per is a number of seconds, not None")
