@@ -14,8 +14,8 @@ all would cost innocent clients their locks. So while a check is pending, the fi
 applies decides each renewal:
 
 1. If this node's own replica can tell whether the holds are permitted, follow its verdict. That needs no
-   queue and no leader, and is the usual case, since clients renew at the group's leader. The replica may be
-   stale, so it never ends a session or completes a check.
+   queue, and is the usual case, since clients renew at the group's leader. A follower can only forbid, since
+   it may not know of every hold. Any replica may be stale, so it never ends a session or completes a check.
 2. If the user has lost no right lately, allow the renewal. Also allow it if the session has passed a check on
    this connection since the user lost the right, so that only the shard map is new.
 3. Otherwise, refuse the renewal. The client repeats it.
@@ -78,8 +78,9 @@ class _Check:
         """When a client last asked to renew the session."""
         self.local_verdict: bool | None = None
         """Whether the holds are permitted according to this node's replica; None if it cannot tell."""
-        self.local_basis: tuple[int, tuple[Grant, ...]] | None = None
-        """The shard map's version and the user's grants for which ``local_verdict`` was computed."""
+        self.local_basis: tuple[int, tuple[Grant, ...], bool] | None = None
+        """The shard map's version, the user's grants and whether the replica led, when ``local_verdict`` was
+        computed."""
         self.is_denied = False
         """Whether the group's leader has reported that the session holds a primitive that the user may not
         write. If so, the session is not renewed."""
@@ -196,10 +197,12 @@ class HoldChecks:
         if check.is_denied:
             return False
         guard = check.guard
-        basis = self._map_version(), guard.grants
+        driver = self._groups.get(GroupId(check.group))
+        leads = driver is not None and driver.has_applied_inherited
+        basis = self._map_version(), guard.grants, leads
         if check.local_basis != basis:
             check.local_basis, check.local_verdict = basis, self._judge_locally(check)
-        if check.local_verdict is not None:
+        if check.local_verdict is not None and (leads or not check.local_verdict):
             return check.local_verdict
         has_passed = (check.group, check.session_id) in guard.leases
         return has_passed or not self._has_lost_right_lately(guard.caller.user)

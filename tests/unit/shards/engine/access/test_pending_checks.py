@@ -103,6 +103,18 @@ def test_a_forbidden_hold_is_not_renewed_once_while_its_check_fails(
     assert not is_prolonged(client, way)
 
 
+def test_a_follower_that_does_not_know_of_a_forbidden_hold_does_not_renew_it(
+    users: Users, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    client = holder(users, GROUP)
+    fail(users, monkeypatch)
+    driver, access = users.node.engine.groups[GROUP], users.node.engine._serving.access
+    monkeypatch.setattr(type(driver), "has_applied_inherited", False)
+    monkeypatch.setattr(type(driver.applier.inspection), "held", lambda *_: ([], None))
+    access.on_opened(1 << 20, Caller("test", client.user))
+    assert not checks(users).admit(access.guards[1 << 20], GROUP, client.id)
+
+
 @pytest.mark.parametrize(("group", "has_lost"), [(GROUP, False), (FAR, False), (GROUP, True)])
 def test_a_permitted_hold_outlasts_a_backlog_of_failing_checks(
     users: Users, group: GroupId, has_lost: bool, monkeypatch: pytest.MonkeyPatch
