@@ -31,7 +31,6 @@ from typing import BinaryIO, Final, NamedTuple
 from quorate.primitives.host.partitions.numbering import INHERITED_STATE
 from quorate.primitives.host.rows.layout import table_prefix
 from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT
-from quorate.shards.storage.store.foreign_folders import open_to_write
 from quorate.shards.storage.store.small_file import sync_directory
 
 MAGIC: Final = b"QUORATE BACKUP\n"
@@ -168,7 +167,7 @@ def chunk_path(chunks: Path, digest: bytes) -> Path:
 
 def write_durably(path: Path, content: bytes) -> None:
     """Writes a file that only its owner can read. Syncs the file, but not its directory."""
-    descriptor = open_to_write(path)
+    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
     with open(descriptor, "wb") as file:
         file.write(content)
         file.flush()

@@ -25,8 +25,7 @@ from quorate.ops.cli.exits import UNAVAILABLE, Failure
 from quorate.primitives.wire.ids import SYSTEM_GROUP
 from quorate.router.client.client import Client
 from quorate.shards.engine.snapshots.backups import StateHead, decode_state_end, decode_state_head
-from quorate.shards.storage.store.directory_lock import AlreadyLocked, DirectoryLock
-from quorate.shards.storage.store.foreign_folders import give_to_owner, open_to_write, refuse_links
+from quorate.shards.storage.store.directory_lock import AlreadyLocked, DirectoryLock, refuse_root_in
 from quorate.shards.storage.store.small_file import sync_directory
 
 CHUNK_BYTES: Final = 512 << 10
@@ -85,8 +84,6 @@ async def save(
             except BaseException:
                 writer.abandon()
                 raise
-        if chunks is not None:
-            give_to_owner(target, lambda name: name == path.name)
         if chunks is not None and keep is not None:
             remove_old(target, keep, path)
     return Saved(path, job.groups, job.entries, job.size, writer.written_bytes)
@@ -96,12 +93,13 @@ async def save(
 def _open_destination(target: Path) -> Iterator[tuple[Path, Path | None]]:
     """Yields the path of the new backup, and the directory of shared chunks (None if ``target`` is a file).
     If ``target`` is a directory, it stays locked during the block."""
-    if target.is_symlink():
-        refuse_links(target.parent, lambda name: name == target.name)
+    is_link = target.is_symlink()
+    if is_link:
+        refuse_root_in(target.parent)
     if not target.is_dir():
         if target.exists() and not target.is_file():  # The new file would replace the device or pipe.
             raise Failure(f"{target} is a device or a pipe: save the backup to a file or a directory")
-        yield (target.resolve() if target.is_symlink() else target), None
+        yield (target.resolve() if is_link else target), None
         return
     with lock_directory(target):
         yield next_backup_path(target, time.time()), target / CHUNKS
@@ -110,10 +108,8 @@ def _open_destination(target: Path) -> Iterator[tuple[Path, Path | None]]:
 @contextmanager
 def lock_directory(directory: Path) -> Iterator[None]:
     """Locks a directory, so that no other process saves or removes backups there. Raises Failure."""
-    refuse_links(directory, _is_lock_or_chunks)
     try:
-        # Files that root creates here must stay usable for the directory owner's scheduled backups.
-        lock = DirectoryLock(directory / "lock", lambda: give_to_owner(directory, _is_lock_or_chunks))
+        lock = DirectoryLock(directory / "lock")
     except AlreadyLocked as error:
         holder = "another process" if error.holder is None else f"process {error.holder}"
         raise Failure(f"{directory} is in use by {holder}, which is a backup or a node") from None
@@ -127,16 +123,9 @@ def lock_directory(directory: Path) -> Iterator[None]:
             "the user needs the same id"
         ) from None
     try:
-        give_to_owner(directory, lambda name: name == "lock")
         yield
     finally:
         lock.release()
-
-
-def _is_lock_or_chunks(name: str) -> bool:
-    """Whether ``name`` is the lock file or the chunks folder of a backup directory. Saving and removing
-    backups writes to both."""
-    return name in ("lock", CHUNKS)
 
 
 @contextmanager
@@ -144,11 +133,19 @@ def _new_file(path: Path) -> Iterator[BinaryIO]:
     """Yields a temporary file, which is synced and renamed to ``path`` at the end of the block. If the block
     raises an error, the file is deleted."""
     part = path.with_name(f".{path.name}{PART_SUFFIX}")
-    with open(open_to_write(part, os.O_WRONLY), "wb") as file:
+    busy = Failure(f"another process saves a backup to {path}: wait for it, or choose another file")
+    # A file that exists is never written: another user may have put it there, to read the backup.
+    with (
+        suppress(FileNotFoundError),
+        open(os.open(part, os.O_RDWR | os.O_NOFOLLOW | os.O_NONBLOCK), "rb") as leftover,
+    ):
+        if not _try_lock(leftover, part):
+            raise busy
+        part.unlink()
+    with open(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
         if not _try_lock(file, part):
-            raise Failure(f"another process saves a backup to {path}: wait for it, or choose another file")
+            raise busy
         try:
-            file.truncate()
             yield file
             file.flush()
             os.fsync(file.fileno())

@@ -1,4 +1,4 @@
-"""Lets root run a command on a data directory as the directory's owner.
+"""Lets root run a command on a directory of data or backups as the directory's owner.
 
 The owner can replace any file in the directory with a link, at any moment, and RocksDB follows links. So only
 the owner's own rights keep such a command from the files of other users.

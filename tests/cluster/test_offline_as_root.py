@@ -1,28 +1,21 @@
-"""Root runs commands on a stopped node's directory, which belongs to the node's user."""
+"""Root runs commands on directories that belong to the node's user."""
 
 from __future__ import annotations
 
 import os
-import re
 import stat
 import subprocess
 import sys
 import tempfile
 from collections.abc import Callable, Iterator
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 
 import quorate
 from quorate.ops.backups import saving
-from quorate.ops.backups.archive import write_durably
-from quorate.ops.nodes.new_tokens import new_token
-from quorate.shards.node.access_recovery import write_token_file
-from quorate.shards.replica.interfaces.store import StoreFailed
 from quorate.shards.storage.store.directory import DirectoryRefused, StoreDirectory, lock_directory
-from quorate.shards.storage.store.directory_lock import DirectoryLock
-from quorate.shards.storage.store.notes_file import NotesFile
-from quorate.shards.storage.store.small_file import write_small_file
 from tests.helpers.devprocess import COMMAND, environment, free_port
 from tests.helpers.devprocess import quorate as command
 from tests.helpers.restored_nodes import run, serve
@@ -92,21 +85,21 @@ def test_offline_commands_leave_every_file_to_the_owner_of_the_directory(place: 
         assert of_others(data) + of_others(empty) == [], words
 
 
-def test_root_gives_away_only_the_nodes_files_and_follows_no_link(tmp_path: Path) -> None:
-    data, private = tmp_path / "data", tmp_path / "private"
-    directory = StoreDirectory.open(data, "n1")
-    os.chown(data, USER, USER)
-    for folder in (private, data / "rocks"):
+@pytest.mark.cluster
+def test_root_serves_and_saves_as_the_owner_of_the_directory(
+    place: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PYTHONHOME", os.path.realpath(sys.base_prefix))
+    port, data, backups = free_port(1), place / "data", place / "backups"
+    for folder in (data, backups):
         folder.mkdir()
-    kept = [private / "first", private / "second", data / "notes"]
-    for file in (*kept, data / "rocks" / "CURRENT"):
-        file.touch()
-    (data / "rocks" / "folder").symlink_to(private)
-    (data / "times").symlink_to(kept[0])
-    (data / "view").hardlink_to(kept[1])
-    directory.close()
-    assert {path.stat().st_uid for path in (private, *kept)} == {0}
-    assert {(data / name).stat().st_uid for name in ("store", "lock", "rocks", "rocks/CURRENT")} == {USER}
+        os.chown(folder, USER, USER)
+    node = serve(data, port, "--cluster", f"n1=127.0.0.1:{port + 100}", "--groups", "1")
+    try:
+        run("snapshot", "save", str(backups), url=f"quorate://127.0.0.1:{port}")
+        assert list(backups.glob("*.backup")) and of_others(data) + of_others(backups) == []
+    finally:
+        node.end()
 
 
 def save_file(data: Path) -> None:
@@ -115,60 +108,30 @@ def save_file(data: Path) -> None:
 
 
 WRITERS: dict[str, Callable[[Path], object]] = {
-    "new-administrator.part": lambda data: write_token_file(data, new_token("recovery")[1]),
-    "lock": lambda data: DirectoryLock(data / "lock"),
-    "store.new": lambda data: write_small_file(data / "store", {}),
-    "times": lambda data: NotesFile(data / "times"),
-    "rocks/LOG": lock_directory,
-    "rows/rocks/LOG": lock_directory,
-    "+1/lock": lock_directory,
-    "chunk.new": lambda data: write_durably(data / "chunk.new", b"chunk"),
-    "chunks/ab/cd": lambda data: saving.lock_directory(data).__enter__(),
-    f".backup{saving.PART_SUFFIX}": save_file,
+    "a node": lambda data: StoreDirectory.open(data, "n1"),
+    "a cache": lock_directory,
+    "backups": lambda data: saving.lock_directory(data).__enter__(),
 }
-"""By the place of a link: what would write there."""
+
+
+@pytest.mark.parametrize("writer", WRITERS)
+def test_root_writes_nothing_in_the_directory_of_another_user(tmp_path: Path, writer: str) -> None:
+    os.chown(tmp_path, USER, USER)
+    with pytest.raises((OSError, DirectoryRefused), match=f"user id {USER}; run as that user"):
+        WRITERS[writer](tmp_path)
+    assert list(tmp_path.iterdir()) == []
 
 
 @pytest.mark.parametrize("link", [Path.symlink_to, Path.hardlink_to])
-@pytest.mark.parametrize("place", WRITERS)
-def test_root_writes_through_no_link_of_another_user(
-    tmp_path: Path, place: str, link: Callable[[Path, Path], None]
+@pytest.mark.parametrize("name", ["backup", f".backup{saving.PART_SUFFIX}"])
+def test_a_backup_file_is_written_through_no_link_of_another_user(
+    tmp_path: Path, name: str, link: Callable[[Path, Path], None]
 ) -> None:
-    data, private = tmp_path / "data", tmp_path / "private"
-    private.write_text("root's own")
-    (data / place).parent.mkdir(parents=True)
-    link(data / place, private)
-    for path in (data, *data.rglob("*")):
-        if path.is_symlink() or path.is_dir():
-            os.lchown(path, USER, USER)
-    with pytest.raises((OSError, DirectoryRefused, StoreFailed), match="root follows no link"):
-        WRITERS[place](data)
-    assert (private.read_text(), private.stat().st_uid) == ("root's own", 0)
-
-
-def test_root_follows_a_users_link_only_to_that_users_files(tmp_path: Path) -> None:
-    data, disk = tmp_path / "data", tmp_path / "disk"
-    for folder in (data, disk):
-        folder.mkdir()
-    (data / "+1").symlink_to(disk)
-    (data / "backup").symlink_to(tmp_path / "missing")
-    for path in (data, data / "+1", data / "backup"):
-        os.lchown(path, USER, USER)
-    for write in (lock_directory, save_file):
-        with pytest.raises((OSError, DirectoryRefused), match="root follows no link"):
-            write(data)
-    os.chown(disk, USER, USER)
-    lock_directory(data).release()
-
-
-def test_one_module_creates_the_files_of_nodes_and_backups_and_gives_them_away() -> None:
-    package = Path(quorate.__file__).parent
-    unguarded = re.compile(r"chown\(|O_CREAT(?!.*O_EXCL)|\.write_(text|bytes)\(")
-    found = {
-        path.name
-        for folder in ("shards", "ops/backups")
-        for path in (package / folder).rglob("*.py")
-        if unguarded.search(path.read_text())
-    }
-    # The last writes into a folder that it has just created.
-    assert found == {"foreign_folders.py", "recovery.py"}
+    data, other = tmp_path / "data", tmp_path / "other"
+    other.write_text("another file")
+    data.mkdir()
+    os.chown(data, USER, USER)
+    link(data / name, other)
+    with pytest.raises(OSError, match=r"link|run as that user") if link is Path.symlink_to else nullcontext():
+        save_file(data)
+    assert other.read_text() == "another file"

@@ -78,6 +78,8 @@ async def save(
     from quorate.ops.backups.saving import save as save_backup
 
     async with waiting(common) as client:
+        if target.is_dir():
+            become_owner([target])  # Only now, since the client's certificate and token may be root's.
         with Progress("groups saved", guesses=False) as progress:
             try:
                 backup = await save_backup(

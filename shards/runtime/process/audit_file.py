@@ -19,7 +19,6 @@ from typing import Final
 from quorate.router.tokens import redact_secrets
 from quorate.shards.engine.access.audit import Caller, Outcome
 from quorate.shards.logs import log
-from quorate.shards.storage.store.foreign_folders import open_to_write
 
 WINDOW_S: Final = 10.0
 """Identical refusals within this many seconds are merged into one line of the audit log."""
@@ -27,7 +26,7 @@ REFUSALS_MAX: Final = 1000
 """The maximum number of distinct refusals that are logged in one ``WINDOW_S``. Further refusals are only
 counted."""
 REASON_CHARS_MAX: Final = 300
-_OPEN_FLAGS: Final = os.O_WRONLY | os.O_APPEND | os.O_NONBLOCK
+_OPEN_FLAGS: Final = os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_NONBLOCK
 """Without O_NONBLOCK, opening a named pipe that has no reader would block forever."""
 _Refusal = tuple[Caller, str, str, str]
 """The key by which identical refusals are merged: caller, operation, target and reason."""
@@ -103,7 +102,7 @@ class AuditFile:
     # --- The file -----------------------------------------------------------------------------------
 
     def _open(self) -> int:
-        descriptor = open_to_write(self._path, _OPEN_FLAGS)
+        descriptor = os.open(self._path, _OPEN_FLAGS, 0o600)
         self._unwritten_tail = b""
         try:
             file_stat = os.fstat(descriptor)

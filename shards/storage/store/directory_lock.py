@@ -6,13 +6,12 @@ their copy of the file at once: see :mod:`quorate.shards.storage.store.forks`.
 
 from __future__ import annotations
 
+import errno
 import fcntl
 import os
-from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-from quorate.shards.storage.store.foreign_folders import open_to_write
 from quorate.shards.storage.store.forks import cancel_close_in_children, close_in_children
 
 _PROC_DIR: Final = Path("/proc")
@@ -31,12 +30,12 @@ class AlreadyLocked(Exception):
 class DirectoryLock:
     """A lock that this process holds until :meth:`release`."""
 
-    __slots__ = ("_before_release", "_descriptor")
+    __slots__ = ("_descriptor",)
 
-    def __init__(self, path: Path, before_release: Callable[[], None] | None = None) -> None:
+    def __init__(self, path: Path) -> None:
         """Locks the file ``path``, and creates it if needed. Raises :class:`AlreadyLocked` and
         ``OSError``."""
-        self._before_release: Final = before_release
+        refuse_root_in(path.parent)
         self._descriptor: int | None = _lock(path)
         close_in_children(self._close)
 
@@ -45,8 +44,6 @@ class DirectoryLock:
         already."""
         cancel_close_in_children(self._close)
         if self._descriptor is not None:
-            if self._before_release is not None:
-                self._before_release()
             # Unlock explicitly. Closing alone may not release the lock, because a subprocess that another
             # thread is just starting may share the file.
             fcntl.flock(self._descriptor, fcntl.LOCK_UN)
@@ -60,8 +57,16 @@ class DirectoryLock:
             os.close(descriptor)
 
 
+def refuse_root_in(folder: Path) -> None:
+    """Raises ``OSError`` if this process is root, and ``folder`` belongs to another user. That user could put
+    a link where root is about to write, and so reach any file of the host."""
+    if os.geteuid() == 0 and (owner := folder.stat().st_uid) != 0:
+        text = f"root must not write in the folder of user id {owner}; run as that user, or give it to root"
+        raise OSError(errno.EINVAL, text, str(folder))
+
+
 def _lock(path: Path, *, again: bool = True) -> int:
-    descriptor = open_to_write(path, os.O_RDWR)
+    descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         os.ftruncate(descriptor, 0)

@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import Final
 
 from quorate.shards.replica.interfaces.store import StoreFailed
-from quorate.shards.storage.store.foreign_folders import open_to_write
 
 _DISK_FULL_ERRNOS: Final = (errno.ENOSPC, errno.EDQUOT)
 
@@ -22,7 +21,7 @@ class NotesFile:
     def __init__(self, path: Path) -> None:
         """Opens the file, and creates it if needed. Raises :class:`StoreFailed`."""
         try:
-            self._descriptor = open_to_write(path, os.O_RDWR)
+            self._descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
         except OSError as error:
             raise StoreFailed(f"cannot open {path}: {error.strerror}") from error
 

@@ -30,17 +30,3 @@ def is_own_file(path: Path) -> bool:
     """Whether ``path`` is one of the files or subdirectories that a node itself creates in its data
     directory, judged by its name."""
     return path.name.removesuffix(NEW_SUFFIX) in _OWN_FILES
-
-
-def is_written_by_quorate(name: str) -> bool:
-    """Whether Quorate itself may write the file or subdirectory ``name`` of a data directory. False for files
-    that an operator has put there."""
-    return is_own_file(Path(name)) or name.startswith(SET_ASIDE_PREFIX)
-
-
-def may_write_under(name: str) -> bool:
-    """Whether Quorate may write to the file or subdirectory ``name`` of a data directory, or to anything
-    below it. That is true of the names that :func:`is_written_by_quorate` accepts. It is also true of the
-    directories of additional nodes (``serve --processes``), and of the local cache of a process that runs on
-    PostgreSQL."""
-    return is_written_by_quorate(name) or name == "rows" or (name.startswith("+") and name[1:].isdigit())

@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Any, Final
 
 from quorate.shards.replica.messages.checksum import crc32c
-from quorate.shards.storage.store.foreign_folders import open_to_write
 
 NEW_SUFFIX: Final = ".new"
 """Suffix of a file that is being written. After a crash it can be ignored."""
@@ -30,7 +29,7 @@ def write_small_file(path: Path, fields: dict[str, Any]) -> None:
     line = json.dumps(fields, sort_keys=True).encode()
     content = line + b"\n%08x\n" % crc32c(line)
     new_path = path.with_name(path.name + NEW_SUFFIX)
-    descriptor = open_to_write(new_path)
+    descriptor = os.open(new_path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
     try:
         written = 0
         while written < len(content):

@@ -17,7 +17,6 @@ from pathlib import Path
 from typing import Final
 
 from quorate.shards.replica.interfaces.surroundings import Shortage
-from quorate.shards.storage.store.foreign_folders import open_to_write
 
 _MIB: Final = 1 << 20
 RESERVE_BYTES_MAX: Final = 256 * _MIB
@@ -179,7 +178,7 @@ class DiskSpace:
     def create_ballast(self) -> None:
         """Creates the ballast file, which reserves space for when the disk is full. May take long on a file
         system that cannot reserve space. Raises ``OSError``."""
-        descriptor = open_to_write(self._ballast_file, os.O_WRONLY)
+        descriptor = os.open(self._ballast_file, os.O_WRONLY | os.O_CREAT, 0o600)
         try:
             if sys.platform != "darwin":
                 os.posix_fallocate(descriptor, 0, self.reserve // _BALLAST_DIVISOR)

@@ -216,15 +216,6 @@ async def test_a_save_that_finds_the_disk_full_leaves_the_directory_as_it_was(
     assert files() == before
 
 
-@pytest.mark.cluster
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
-async def test_what_root_saves_belongs_to_the_owner_of_the_directory(tmp_path: Path, node: Node) -> None:
-    os.chown(tmp_path, 4321, 4321)
-    async with quorate.connect(f"quorate://{node.address}") as client:
-        await saving.save(client, tmp_path)
-    assert {(await path.stat()).st_uid for path in await trio.Path(tmp_path).rglob("*")} == {4321}
-
-
 def write_backup(
     path: Path,
     chunks: Path | None = None,

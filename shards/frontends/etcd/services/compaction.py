@@ -12,6 +12,7 @@ pins its revision, until ten seconds after the read ends.
 from __future__ import annotations
 
 import json
+import os
 from collections import deque
 from collections.abc import Callable
 from hashlib import sha256
@@ -27,7 +28,6 @@ from quorate.shards.frontends.etcd.space import FIRST_REVISION, KeySpace
 from quorate.shards.frontends.grpc.calls import Failure
 from quorate.shards.logs import log
 from quorate.shards.runtime.process.config import EtcdSettings
-from quorate.shards.storage.store.foreign_folders import open_to_write
 
 COUNT_INTERVAL_S: Final = 2.0
 """The seconds between checks when compacting by the number of revisions."""
@@ -111,7 +111,7 @@ class AgePolicy:
 
     def _write(self, text: str) -> None:
         temporary = self._file.with_name(f"{self._file.name}.new")
-        with open(open_to_write(temporary), "w") as file:
+        with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w") as file:
             file.write(text)
         temporary.replace(self._file)
 
