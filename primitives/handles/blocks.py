@@ -163,6 +163,45 @@ def statement_scope(port: ClientPort | None, held: object) -> BlockScope:
     return scope
 
 
+class ReusedScope:
+    """The cancel scope of blocks that one coroutine runs one after the other. It stays open between them,
+    until one is cancelled or fails, since a new scope costs more than a short block. Call :meth:`close` after
+    the last block."""
+
+    __slots__ = ("_held", "_inner", "_is_cancelled", "_port")
+
+    def __init__(self, port: ClientPort, held: object) -> None:
+        self._port: Final = port
+        self._held: Final = held
+        self._inner: BlockScope | None = None
+        self._is_cancelled = False
+
+    def __enter__(self) -> None:
+        if self._inner is None:
+            self._inner = statement_scope(self._port, self._held)
+            self._inner.__enter__()
+
+    def cancel(self) -> None:
+        """Cancels the running block."""
+        if self._inner is not None:
+            self._is_cancelled = True
+            self._inner.cancel()
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None, /
+    ) -> bool | None:
+        return self.close(error) if error is not None or self._is_cancelled else False
+
+    def close(self, error: BaseException | None = None) -> bool | None:
+        """Ends the scope, if it is open. Returns True if ``error`` is only its own cancellation."""
+        inner, self._inner, self._is_cancelled = self._inner, None, False
+        if inner is None:
+            return False
+        if error is None:
+            return inner.__exit__(None, None, None)
+        return inner.__exit__(type(error), error, error.__traceback__)
+
+
 def _asyncio_canceller(task: object) -> Canceller:
     return AsyncioCanceller(
         task, sees_shields=passes_check(check_anyio), sees_swallowing=passes_check(check_swallowing)

@@ -289,7 +289,7 @@ class Draft(Context):
     def answer(self, waiter: bytes, result: Result) -> None:
         _raise_built_in_only()
 
-    def hold_again(self, session: int) -> None:
+    def hold_again(self, session: int, count: int) -> None:
         _raise_built_in_only()
 
     def begin_holder_change(self) -> bool:

@@ -16,8 +16,8 @@ Short tasks would leave the runners idle during each round trip, so the feeder t
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterable
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import closing, suppress
 from functools import partial
 from itertools import batched, repeat
 from math import inf
@@ -31,7 +31,7 @@ from anyio.abc import TaskGroup
 from anyio.lowlevel import checkpoint
 
 from quorate.primitives.errors import QuorateError, SessionLost
-from quorate.primitives.handles.blocks import BlockScope, shielded_timeout, statement_scope
+from quorate.primitives.handles.blocks import BlockScope, ReusedScope, shielded_timeout, statement_scope
 from quorate.primitives.handles.handle import ClientPort, run_concurrently
 from quorate.primitives.handles.holding import RELEASE_SECONDS, Interrupted
 from quorate.primitives.handles.lasting import Patience, retry_transient
@@ -92,7 +92,7 @@ class Server(Generic[V]):
         self,
         port: ClientPort,
         take: Take[V],
-        complete: Callable[[Iterable[Task[V]]], Awaitable[list[bool]]],
+        complete: Callable[[Sequence[Task[V]]], Awaitable[list[bool]]],
         handler: Callable[[Task[V]], Awaitable[object]],
         *,
         concurrency: int,
@@ -284,11 +284,12 @@ class Server(Generic[V]):
     async def _run_tasks(self) -> None:
         try:
             # Under asyncio, this scope cancels a handler only once. anyio's would also cancel its cleanup.
-            with (scope := statement_scope(self._port, self._handler)):
+            scope = statement_scope(self._port, self._handler)
+            with scope, closing(ReusedScope(self._port, self._handler)) as task_scope:
                 self._scopes.append(scope)
                 while not self._is_stopping:
                     if self._waiting:
-                        await self._run_task(self._waiting.popleft()[1])
+                        await self._run_task(self._waiting.popleft()[1], task_scope)
                         continue
                     self._sleepers.append(anyio.Event())
                     await self._sleepers[-1].wait()
@@ -297,17 +298,19 @@ class Server(Generic[V]):
         except BaseException as error:  # Such as SystemExit, which a task group would wrap.
             self._abort(error)
 
-    async def _run_task(self, task: Task[V]) -> None:
+    def _call_handler(self, task: Task[V]) -> Awaitable[object]:
+        pending = self._handler(task)
+        if not hasattr(pending, "__await__"):
+            self._abort(TypeError(f"the handler {self._handler!r} must be `async def`"))
+            raise Interrupted
+        return pending
+
+    async def _run_task(self, task: Task[V], scope: BlockScope) -> None:
         self._free -= 1
         start = perf_counter()
         try:
             if task.remaining():
-                async with task._completed_by(self._finished.append):
-                    pending = self._handler(task)
-                    if not hasattr(pending, "__await__"):
-                        self._abort(TypeError(f"the handler {self._handler!r} must be `async def`"))
-                        raise Interrupted
-                    task._set_result(await pending)
+                await task._serve(self._call_handler, scope, self._finished.append)
             else:  # It was lost or removed while it waited.
                 await return_tasks([task])
         except Interrupted:

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from contextvars import Context
 from functools import partial
-from typing import Any, Final, Generic, Self
+from typing import Any, Final, Generic
 
 import anyio
 
@@ -134,6 +134,7 @@ class Task(Held, Generic[V]):
         *,
         is_detailed: bool = False,
         is_limited: bool = True,
+        cancellations: tuple[int, int] = (0, 0),
     ) -> None:
         id, token, attempt, order = TASK.unpack_from(result)
         failures, keeps_result, lane, sequence, value_start = (
@@ -154,7 +155,7 @@ class Task(Held, Generic[V]):
         """The text of the error that the task's block raised, if that block ran in another thread."""
         self._result = b""
         """The encoded result that the task's completion stores."""
-        self._cancellations = get_cancel_state()
+        self._cancellations = cancellations
         self._complete_later: Callable[[Task[V]], None] | None = None
         self._is_removed = False
         self._late_release: BackgroundTask | None = None
@@ -300,11 +301,23 @@ class Task(Held, Generic[V]):
         self._is_revoked = self._is_revoked or answer.code != Code.OK
         return answer.code == Code.OK
 
-    def _completed_by(self, complete_later: Callable[[Task[V]], None]) -> Self:
-        """Prepares the task for a block in the running coroutine. If the block succeeds, it passes the task
-        to ``complete_later``, and does not wait for the cluster."""
+    async def _serve(
+        self,
+        handler: Callable[[Task[V]], Awaitable[object]],
+        scope: BlockScope,
+        complete_later: Callable[[Task[V]], None],
+    ) -> None:
+        """Runs ``handler`` like the body of ``async with self``, in ``scope``. If it succeeds, this passes
+        the task to ``complete_later``, and does not wait for the cluster."""
         self._complete_later, self._cancellations = complete_later, get_cancel_state()
-        return self
+        self._begin_block(scope)
+        try:
+            self._set_result(await handler(self))
+        except BaseException as error:
+            if not await self.__aexit__(type(error), error, error.__traceback__):
+                raise
+        else:
+            await self.__aexit__(None, None, None)
 
     async def _release_after_success(self) -> None:
         if self._complete_later is None:

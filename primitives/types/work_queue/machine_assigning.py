@@ -52,6 +52,8 @@ APART_MAX: Final = 64
 """The most tasks that run apart in one session. Each further lost worker leaves a task a quarter of that."""
 _PASSED_WAITERS_MAX: Final = 200
 """The most waiting workers that one command passes because their sessions may have no more tasks apart."""
+_PREFETCH_MIN: Final = 8
+"""For fewer values, the start of a scan costs more than it saves."""
 _MISSING_ITEM: Final = b"\xff\xff\xff\xff"
 
 
@@ -158,9 +160,12 @@ def assign(ctx: Context, state: State, take: Take) -> None:
 
 def _assign_bundle(ctx: Context, state: State, take: Take, first_id: int, task: TaskRow, most: int) -> None:
     """Assigns a ready task and some of its followers, ``most`` tasks in all."""
-    followers, values = task.followers, [tasks.value_of(ctx, task)]
+    followers, most = task.followers, min(most, 1 + task.follower_count)
+    if most >= _PREFETCH_MIN:
+        ctx.prefetch_events(task.event_id, task.get_follower(most - 1).event_id, most)
+    values = [tasks.value_of(ctx, task)]
     take.size += TASK.size + len(values[0])
-    while len(values) < min(most, 1 + task.follower_count) and take.size < PAGE_BYTES_MAX:
+    while len(values) < most and take.size < PAGE_BYTES_MAX:
         values.append(tasks.value_of(ctx, task.get_follower(len(values))))
         take.size += TASK.size + len(values[-1])
     if len(values) <= task.follower_count:
@@ -174,11 +179,11 @@ def _assign_bundle(ctx: Context, state: State, take: Take, first_id: int, task: 
     held = tasks.encode_now(ctx) + (b"\x01" if take.is_detailed else b"")
     task_table, held_table = ctx.table(TASKS), ctx.table(HELD)
     task.followers, task.attempts = b"", task.attempts + 1
+    if holds := len(values) if take.answers else len(values) - 1:
+        ctx.hold_again(take.session, holds)
     for number, value in enumerate(values):
         id = first_id + number
         key: bytes = U64.pack(id)
-        if take.answers:
-            ctx.hold_again(take.session)
         held_table.insert(HELD_KEY.pack(take.session, id), held)
         timer = ctx.arm(ctx.effect_ms + take.limit_ms + 1, DUE_TIMER + key) if take.limit_ms else NO_TIMER
         task.enter(TaskState.ASSIGNED, timer, take.session, ctx.revision)
