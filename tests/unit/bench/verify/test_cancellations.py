@@ -107,6 +107,7 @@ async def test_cancelled_calls_leave_the_primitives_as_if_never_called(autojump_
         (WorkQueueMachine.TYPE, WorkOp.TAKE),
         (WorkQueueMachine.TYPE, WorkOp.TAKE_MANY),
     }
+    waiting.remove((WorkQueueMachine.TYPE, WorkOp.ATTEND))  # No call sends it: the client itself does.
     assert waiting <= group.operations, (
         "an operation that waits is not in bench/verify/cancellations/calls.py"
     )
