@@ -68,10 +68,11 @@ def test_a_cached_map_is_read_from_any_thread(client: Client) -> None:
 
 
 def test_a_module_can_make_a_client_before_the_cluster_exists() -> None:
+    before = set(threading.enumerate())
     client = quorate.blocking.connect("quorate://127.0.0.1:1/space")
     visits = client.counter("visits")
     assert (client.namespace, visits.namespace, visits.name) == ("space", "space", "visits")
-    assert not [thread for thread in threading.enumerate() if thread.name == "quorate client"]
+    assert "quorate client" not in [thread.name for thread in set(threading.enumerate()) - before]
     client.close()
 
 
