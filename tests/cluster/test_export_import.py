@@ -422,7 +422,8 @@ def test_an_invalid_mark_is_refused(run, url, tmp_path, line, message) -> None:
 
 @pytest.mark.long("releases")
 def test_the_last_release_imports_an_export_exactly(run, url, tmp_path) -> None:
-    code, text = take_former_release(tmp_path / "release", RELEASES[-1]), sample(*SAMPLES)
+    code = take_former_release(tmp_path / "release", RELEASES[-1])
+    text = sample(*(one for one in SAMPLES if one != "rate_limit"))  # That release lacks the type.
     readable = text.replace("value_unreadable", "value_cbor")  # That release has no such field.
     assert devprocess.quorate("import", "-", url=url, stdin=readable, code=code).returncode == 0
     assert by_type(output(run, "export")) == by_type(text)

@@ -5,9 +5,9 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
-from typing import Final, Protocol
+from typing import Any, Final, Protocol
 
 import anyio
 import trio
@@ -31,7 +31,7 @@ class Broker(Protocol):
     def failures(self) -> loops.Failures:
         """The errors that count as a failed call."""
 
-    def submit(self) -> Awaitable[object]:
+    def submit(self) -> Coroutine[Any, Any, object]:
         """Submits one task, and waits for the confirmation."""
 
     async def submit_many(self, count: int) -> object:

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable
+from collections.abc import AsyncIterator, Coroutine
 from contextlib import asynccontextmanager
 from functools import partial
 from itertools import batched
-from typing import Final
+from typing import Any, Final
 
 import anyio
 
@@ -36,7 +36,7 @@ class QuorateBroker:
         lanes = {"serve-lanes": shape.keys, "serve-blocked": LANES_BESIDE_BLOCKED}.get(shape.workload, 0)
         self._lanes: Final = key_names(lanes)
 
-    def submit(self) -> Awaitable[int]:
+    def submit(self) -> Coroutine[Any, Any, int]:
         return self._jobs.submit(self._value)
 
     async def submit_many(self, count: int) -> None:
