@@ -35,6 +35,7 @@ INTERPRETED = {
     "quorate/primitives/types/machine/values.py": "it inspects users' classes",
     "quorate/primitives/types/machine/versions.py": "it inspects users' classes",
     "quorate/primitives/handles/copies.py": "users pass it values of any type",
+    "quorate/primitives/types/work_queue/handle_limits.py": "it words its own errors for values of other types",
     "quorate/primitives/handles/steps.py": "the command line derives from its class",
     "quorate/primitives/wire/typed_codec.py": "it inspects users' classes, and msgspec does the work",
     "quorate/primitives/wire/unknown_fields.py": "it inspects users' classes",

@@ -242,6 +242,7 @@ BOUNDED = {
     "ACKNOWLEDGE": "the reply goes to the sender's session",
     "SET_TTL": "the entry must exist",
     "FAIL": "the task must exist, and keeps one short error",
+    "COMPLETE_WITH": "the task must exist, and its one result expires",
 }
 """Why a command that is permitted without space, and has a name or a value, adds no lasting row."""
 
