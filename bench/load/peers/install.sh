@@ -5,8 +5,8 @@
 set -eu
 venv=$1
 here=$(cd "$(dirname "$0")" && pwd)
-packages="etcd-server zookeeper nats-server default-jdk-headless"
-services="etcd nats-server"
+packages="etcd-server zookeeper default-jdk-headless"
+services="etcd"
 status=0
 
 lack() {
@@ -60,11 +60,13 @@ if command -v go >/dev/null; then
 	echo "building the load generator in Go"
 	(cd "$here/native/etcd" && go build -trimpath -buildvcs=false -o "$target/etcd-load" .) || lack "the load generator in Go is not built"
 	(cd "$here/native/etcd-member" && go build -trimpath -buildvcs=false -o "$target/etcd-member" .) || lack "etcd 3.6 is not built"
+	# Debian's NATS cannot sync each write.
+	GOBIN="$target/../bin" go install github.com/nats-io/nats-server/v2@v2.15.3 || lack "NATS is not built"
 	if test -d "$here/../../../router/languages/go"; then # Only a checkout has the client.
 		(cd "$here/native/quorate" && go build -trimpath -buildvcs=false -o "$target/quorate-load" .) || lack "Quorate's load generator in Go is not built"
 	fi
 else
-	lack "etcd's load generator needs Go 1.27 or newer"
+	lack "NATS and etcd's load generator need Go 1.27 or newer"
 fi
 
 jars=${ZOOKEEPER_JARS:-/usr/share/java}
