@@ -154,6 +154,8 @@ class SimRuntime:
         return result
 
     async def together(self, calls: Sequence[Callable[[], Awaitable[None]]]) -> None:
+        if not calls:
+            return
         all_ended = Future()
         tasks: list[Task[None]] = []
 
