@@ -1890,7 +1890,7 @@ class WorkQueue(Serving, Handle, Generic[V]):
 
     def pause(self, *, timeout: Duration | None = None) -> None:
         """Gives workers no further task until :meth:`resume`. They keep the tasks that they have.
-        Submissions, delays and times to live go on, and the limits stay.
+        Submissions, delays and times to live continue, and the limits stay.
         """
         return self._call(timeout, "pause")
 

@@ -2725,7 +2725,7 @@ func (h WorkQueueSteps[V]) Pause() *Step[struct{}] {
 }
 
 // Pause gives workers no further task until Resume. They keep the tasks that they have. Submissions, delays
-// and times to live go on, and the limits stay.
+// and times to live continue, and the limits stay.
 func (h WorkQueue[V]) Pause(ctx context.Context) error {
 	return h.Step().Pause().do(ctx)
 }

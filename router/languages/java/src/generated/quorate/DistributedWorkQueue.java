@@ -215,7 +215,7 @@ public final class DistributedWorkQueue<V> {
 
     /**
      * Gives workers no further task until <code>resume</code>. They keep the tasks that they have.
-     * Submissions, delays and times to live go on, and the limits stay.
+     * Submissions, delays and times to live continue, and the limits stay.
      *
      * @param options <code>timeout</code>
      */
@@ -600,7 +600,7 @@ public final class DistributedWorkQueue<V> {
 
         /**
          * Gives workers no further task until <code>resume</code>. They keep the tasks that they have.
-         * Submissions, delays and times to live go on, and the limits stay.
+         * Submissions, delays and times to live continue, and the limits stay.
          *
          * @param options <code>timeout</code>
          */
@@ -966,7 +966,7 @@ public final class DistributedWorkQueue<V> {
 
         /**
          * Gives workers no further task until <code>resume</code>. They keep the tasks that they have.
-         * Submissions, delays and times to live go on, and the limits stay.
+         * Submissions, delays and times to live continue, and the limits stay.
          *
          * @param options <code>timeout</code>
          */
