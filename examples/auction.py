@@ -35,7 +35,7 @@ if __name__ == "__main__":
                 print("the doors are open", flush=True)
                 for event in events:
                     print(f"{event.key}: {event.value}", flush=True)
-        elif house.call("bid", options.lot, options.who, options.amount):
+        elif house.call(AuctionHouse.bid, options.lot, options.who, options.amount):
             print("yours is the highest bid")
         else:
-            print("somebody has bid more:", *house.ask("highest", options.lot))
+            print("somebody has bid more:", *house.ask(AuctionHouse.highest, options.lot) or ())

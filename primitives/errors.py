@@ -162,6 +162,11 @@ class CommandRefused(QuorateError):
     it to refuse a command."""
 
 
+class CallMismatch(CommandRefused):
+    """The state machine's class lacks this command or query, or the arguments do not fit its parameters. The
+    method did not run. Correct the call, or retry when all nodes run the class that the program expects."""
+
+
 class UpgradeNeeded(QuorateError):
     """The cluster cannot do this yet: its feature level is too low, or a node lacks the state machine. The
     call took no effect. Do what the message says, then retry."""
@@ -274,6 +279,17 @@ ERRORS: Final[dict[int, type[QuorateError]]] = {
 }
 """The exception for each code. Its message is the answer's result, decoded as UTF-8."""
 
+MISMATCH_MARK: Final = b"\xff"
+"""Ends the text of a REFUSED answer that means :class:`CallMismatch`. No UTF-8 has this byte, so no user's
+refusal does. Clients that do not know it still raise the base class."""
+
+
+def make_error(code: int, result: bytes, default_text: str = "") -> QuorateError:
+    """Returns the exception for an answer's code and result."""
+    if code == Code.REFUSED and result.endswith(MISMATCH_MARK):
+        return CallMismatch(result.removesuffix(MISMATCH_MARK).decode(errors="replace"))
+    return ERRORS.get(code, QuorateError)(result.decode(errors="replace") or default_text)
+
 
 AWAITS_TOKEN: Final = "; the client keeps rereading its token file"
 """A suffix for the message of a denial that may be temporary. It is added if the cluster has served this
@@ -288,6 +304,7 @@ def is_awaiting_token(error: QuorateError) -> bool:
 
 publish(
     BadPosition,
+    CallMismatch,
     ClientClosed,
     ClusterMismatch,
     CommandRefused,

@@ -143,7 +143,7 @@ TYPES: Final = (
     PrimitiveType(
         "machine",
         "Machines: state machines of your own.",
-        ("FailedCall", "StateMachine", "StateTable", "command", "query"),
+        ("FailedCall", "StateMachine", "StateTable", "StateValue", "command", "query"),
         features="There is a [guide](docs/use/state-machines.md).",
     ),
     PrimitiveType(

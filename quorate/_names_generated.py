@@ -3,6 +3,7 @@
 from quorate.ops.nodes.replica import Replica as Replica
 from quorate.ops.nodes.replica import ReplicaConfig as ReplicaConfig
 from quorate.primitives.errors import BadPosition as BadPosition
+from quorate.primitives.errors import CallMismatch as CallMismatch
 from quorate.primitives.errors import ClientClosed as ClientClosed
 from quorate.primitives.errors import ClusterMismatch as ClusterMismatch
 from quorate.primitives.errors import CommandRefused as CommandRefused
@@ -100,6 +101,7 @@ from quorate.primitives.types.machine.handle import FailedCall as FailedCall
 from quorate.primitives.types.machine.handle import Machine as Machine
 from quorate.primitives.types.machine.handle import StateMachine as StateMachine
 from quorate.primitives.types.machine.handle import StateTable as StateTable
+from quorate.primitives.types.machine.handle import StateValue as StateValue
 from quorate.primitives.types.machine.handle import command as command
 from quorate.primitives.types.machine.handle import query as query
 from quorate.primitives.types.map.handle import Added as Added

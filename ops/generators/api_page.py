@@ -172,6 +172,8 @@ def format_default(value: object) -> object:
     if value is DEFAULT_BLOCK_PAUSE or value is DEFAULT_FAIL_PAUSE:
         # These are compared by identity. A caller who passes an equal number gets no back-off.
         return Unquoted("DEFAULT")
+    if value is ...:
+        return Unquoted("...")
     return Unquoted("LINEARIZABLE") if value is quorate.LINEARIZABLE else value
 
 

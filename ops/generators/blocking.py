@@ -38,7 +38,7 @@ from quorate.router.client.client import Client
 
 HEAD: Final = '''\
 """The blocking classes. Do not edit: ``make generated`` writes them from the async ones."""
-# mypy: disable-error-code="no-any-return"
+# mypy: disable-error-code="no-any-return, overload-cannot-match, misc"
 
 from __future__ import annotations
 '''
@@ -200,8 +200,18 @@ class Writer:
         first_argument = inner.elts[0] if isinstance(inner, ast.Tuple) else inner
         if model.decorators == ["overload"]:
             self._imports.add(("typing", "overload"))
-            parameters, _ = self._signature(module, model, waits=model.is_async)
-            return overload(name, parameters, self._translate_type(returns, module))
+            return_type, has_parameter_spec = (
+                self._translate_type(returns, module),
+                _has_parameter_spec(model),
+            )
+            parameters, _ = self._signature(module, model, waits=model.is_async and not has_parameter_spec)
+            text = overload(name, parameters, return_type)
+            if has_parameter_spec:  # It admits no further keyword, so a call with a timeout is checked less.
+                method_name = model.parameters[1].name
+                loose = [f"{method_name}: Callable[..., {return_type}]", "/", "*arguments: Any"]
+                keywords = ["timeout: Duration", "**keywords: Any"]
+                text += overload(name, ["self", *loose, *keywords], return_type)
+            return text
         if model.decorators:
             raise Unsupported(f"the decorator {model.decorators[0]} is unknown")
         waits = True
@@ -224,7 +234,11 @@ class Writer:
                 else "_call"
             )
             return_type = self._translate_type(result, module)
-            if any("Callable[" in ast.unparse(one.annotation) for one in model.parameters if one.annotation):
+            if model.parameters[-1].name == "keywords":
+                helper = "_call_machine"
+            elif any(
+                "Callable[" in ast.unparse(one.annotation) for one in model.parameters if one.annotation
+            ):
                 helper = "_serve" if name == "serve" else "_call_here"
         elif self._has_blocking_class(returns, module):
             waits = hasattr(module.resolve(_class_name(returns)), "__anext__")
@@ -264,7 +278,11 @@ class Writer:
                     rest.append(f"**{declaration}")
         if waits:
             self._imports.add(("quorate.primitives.wire.durations", "Duration"))
-            keywords.append("timeout: Duration | None = None")
+            is_shared = model.parameters[-1].name == "keywords" and not model.decorators
+            default = self._translate_name("OMITTED", module) if is_shared else "None"
+            keywords.append(f"timeout: Duration | None = {default}")
+        if model.node.args.posonlyargs:
+            positional.insert(len(model.node.args.posonlyargs), "/")
         if keywords or star != "*":
             positional.append(star)
         return [*positional, *keywords, *rest], arguments
@@ -335,6 +353,11 @@ class Writer:
         alias = "" if name == original else f" as {name}"
         self._imports.add((source_module, original + alias))
         return name
+
+
+def _has_parameter_spec(model: Method) -> bool:
+    last = model.parameters[-1].annotation
+    return last is not None and ast.unparse(last).endswith(".kwargs")
 
 
 def _import_section(module: str) -> int:

@@ -198,6 +198,8 @@ API_TYPE_NAMES: Final = {
 """Maps Python types to the gRPC API's types. A `KvLease` may outlive the session, so it is identified by its
 number."""
 TYPE_OVERRIDES: Final = {
+    "Machine.call.command": "str",
+    "Machine.ask.query": "str",
     "Member.id": "Key",
     "Reply.id": "Key",
     "KeyRange.start": "Key | None",

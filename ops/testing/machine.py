@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from typing import Any, Final
+from typing import Any, Concatenate, Final, overload
 
 from sortedcontainers import SortedDict
 
-from quorate.primitives.errors import ERRORS, Code, QuorateError
+from quorate.primitives.errors import Code, QuorateError, make_error
 from quorate.primitives.host.applier import Applier
 from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments, decode_catalog_entry
 from quorate.primitives.host.partitions.history import read_event
@@ -22,9 +22,9 @@ from quorate.primitives.replicated.interruption import WATCHDOG
 from quorate.primitives.types.machine.base import StateMachine
 from quorate.primitives.types.machine.calls import caught
 from quorate.primitives.types.machine.handle import FailedCall, check_id, decode_failed_call
+from quorate.primitives.types.machine.handle_calls import P, Returned, prepare_call
 from quorate.primitives.types.machine.loading import register
 from quorate.primitives.types.machine.machine import MachineMachine, Op, QueryOp
-from quorate.primitives.types.machine.values import encode_arguments
 from quorate.primitives.wire.codec import Key, Value, read_key, read_value
 from quorate.primitives.wire.durations import Duration, to_seconds
 from quorate.primitives.wire.ids import CATALOG_ID, GroupId, PrimitiveId, SlotId
@@ -103,17 +103,23 @@ class Caller:
         """The session's number, which the state machine sees as ``self.session``."""
         self._sequence = 0
 
-    def call(self, command: str, *arguments: Value) -> Any:
+    @overload
+    def call(
+        self, command: Callable[Concatenate[Any, P], Returned], /, *arguments: P.args, **keywords: P.kwargs
+    ) -> Returned: ...
+    @overload
+    def call(self, command: str, /, *arguments: Value, **keywords: Value) -> Any: ...
+    def call(self, command: Callable[..., Any] | str, /, *arguments: Any, **keywords: Any) -> Any:
         """Runs a command, and returns its result. Raises ``CommandRefused`` if the command refuses. If the
         command raises another error, raises ``QuorateError`` with that error as its ``__cause__``. After an
         error, the state is unchanged."""
         kind = self._machine.kind
-        args: list[Any] = [kind.NAME, kind.VERSION, command]
-        body = encode_arguments(arguments)
+        callee, body = prepare_call(kind, command, arguments, keywords)
+        args: list[Any] = [kind.NAME, kind.VERSION, callee.name]
         answer = self._send(
             self._machine._primitive, type=MachineMachine.TYPE, op=Op.CALL, args=args, body=body
         )
-        return read_value(answer.result)
+        return callee.read_result(answer.result)
 
     def end(self) -> None:
         """Ends this client's session, as if the client had died. The machine's ``session_ended`` is called if
@@ -183,10 +189,16 @@ class TestedMachine:
         register(kind)
         self._kind = kind
 
-    def call(self, command: str, *arguments: Value) -> Any:
+    @overload
+    def call(
+        self, command: Callable[Concatenate[Any, P], Returned], /, *arguments: P.args, **keywords: P.kwargs
+    ) -> Returned: ...
+    @overload
+    def call(self, command: str, /, *arguments: Value, **keywords: Value) -> Any: ...
+    def call(self, command: Callable[..., Any] | str, /, *arguments: Any, **keywords: Any) -> Any:
         """Runs a command as the default client, whose session lasts as long as this object; see
         :meth:`Caller.call`."""
-        return self._caller.call(command, *arguments)
+        return self._caller.call(command, *arguments, **keywords)
 
     def upgrade(self) -> int:
         """Upgrades the stored rows to the version of :attr:`kind`, without running a command. Returns the
@@ -218,10 +230,17 @@ class TestedMachine:
         answer = self._caller._send(self._primitive, type=MachineMachine.TYPE, op=op, args=args, body=b"")
         return read_value(answer.result)
 
-    def ask(self, query: str, *arguments: Value) -> Any:
+    @overload
+    def ask(
+        self, query: Callable[Concatenate[Any, P], Returned], /, *arguments: P.args, **keywords: P.kwargs
+    ) -> Returned: ...
+    @overload
+    def ask(self, query: str, /, *arguments: Value, **keywords: Value) -> Any: ...
+    def ask(self, query: Callable[..., Any] | str, /, *arguments: Any, **keywords: Any) -> Any:
         """Returns the result of a query."""
-        args: list[Any] = [self.kind.NAME, self.kind.VERSION, query]
-        return read_value(self._query(QueryOp.ASK, args, encode_arguments(arguments)))
+        callee, body = prepare_call(self.kind, query, arguments, keywords)
+        args: list[Any] = [self.kind.NAME, self.kind.VERSION, callee.name]
+        return callee.read_result(self._query(QueryOp.ASK, args, body))
 
     def _query(self, op: int, args: list[Any], body: bytes) -> bytes:
         record = Query(
@@ -244,18 +263,20 @@ class TestedMachine:
         return Caller(self)
 
     def advance(self, seconds: Duration) -> None:
-        """Moves the clocks forward in one jump, and then runs the timers that are due. A repeating timer
-        therefore fires only once per jump. Raises ``QuorateError`` if a timer fails. The timer's changes are
-        then undone, and :meth:`failed` lists it."""
-        self._now_ms += math.ceil(to_seconds(seconds) * 1000)
-        applier = self._applier
-        while True:
-            if due := applier.runner.take_due():
-                self._run(*due)
-            elif (due_ms := applier.next_deadline_ms) is not None and due_ms <= self._now_ms:
-                self._apply([encode_fire(Fire(_TIMERS_PER_ENTRY))])
-            else:
-                return
+        """Moves the clocks forward, and runs each timer at its due time. Raises ``QuorateError`` if a timer
+        fails. The timer's changes are then undone, and :meth:`failed` lists it."""
+        applier, end_ms = self._applier, self._now_ms + math.ceil(to_seconds(seconds) * 1000)
+        try:
+            while True:
+                if due := applier.runner.take_due():
+                    self._run(*due)
+                elif (due_ms := applier.next_deadline_ms) is not None and due_ms <= end_ms:
+                    self._now_ms = max(self._now_ms, due_ms)
+                    self._apply([encode_fire(Fire(_TIMERS_PER_ENTRY))])
+                else:
+                    return
+        finally:
+            self._now_ms = end_ms
 
     def _next_id(self) -> bytes:
         self._ids += 1
@@ -306,7 +327,7 @@ class TestedMachine:
 def _raise_if_error(answer: Answer) -> Answer:
     if answer.code == Code.OK:
         return answer
-    raise ERRORS.get(answer.code, QuorateError)(answer.result.decode())
+    raise make_error(answer.code, answer.result)
 
 
 def machine(kind: type[StateMachine], *, unix_ms: int | None = None) -> TestedMachine:
@@ -314,8 +335,8 @@ def machine(kind: type[StateMachine], *, unix_ms: int | None = None) -> TestedMa
 
         def test_a_higher_bid_wins():
             auction = quorate.testing.machine(Auction)
-            assert auction.call("bid", "vase", 5)
-            assert auction.ask("highest", "vase") == 5
+            assert auction.call(Auction.bid, "vase", 5)
+            assert auction.ask(Auction.highest, "vase") == 5
 
     Each call runs once, through the same code as on a leader, and with the same limits of rows and CPU time.
 

@@ -34,8 +34,7 @@ FAILURE: Final = struct.Struct(">BB")
 """The header of a failed transaction's answer: the index of the call that failed, and that call's code. The
 call's result follows the header."""
 USER_MACHINE_REASON: Final = (
-    "it runs a class of yours: if that gave different results on two nodes, the other primitives would "
-    "differ, too, and the cluster could not just stop the machine"
+    "it runs a class of yours, which only the leader does: keep all that must change together in its tables"
 )
 _PART_HEADER: Final = struct.Struct(">QBBBHI")
 _OUTCOME_HEADER: Final = struct.Struct(">QBI")

@@ -44,7 +44,7 @@ from functools import lru_cache, partial
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
 from itertools import islice
 from pathlib import PurePath
-from typing import Any, Final, NamedTuple, get_args, get_type_hints
+from typing import Any, Final, Literal, NamedTuple, get_args, get_origin, get_type_hints
 from uuid import UUID
 
 import msgspec
@@ -98,6 +98,8 @@ class _Form(NamedTuple):
     then need their aliases."""
     extent: Extent | None = None
     """Stops the conversion of a value that is far too large."""
+    omits_unset: bool = False
+    """Whether a model leaves out the fields that were not set, and still have their defaults."""
 
 
 _UNCHANGED_FORM: Final = _Form(is_normal=False, is_sorted=False)
@@ -354,6 +356,23 @@ def to_plain_form(value: Any) -> Any:
     return _to_stored(value, (), _Form(False, False, is_sent=True, extent=Extent()))
 
 
+def to_faithful_form(codec: Codec, value: Any) -> Any:
+    """Returns a plain form that ``codec`` reads as ``value``, with the same fields of models set. Raises
+    TypeError if it would read another value, such as another member of a union. Raises TooLarge."""
+    problem = ""
+    for omits_unset in (True, False):  # A union may need all fields to choose its member.
+        plain = _to_stored(value, (), _Form(False, False, True, Extent(), omits_unset))
+        decoded = codec.read(encode_value(plain))
+        if isinstance(decoded, Unreadable):
+            problem = decoded.reason
+        else:
+            is_sequence = type(value) is tuple and type(decoded) is list
+            problem = _describe_difference(list(value) if is_sequence else value, decoded, ())
+        if not problem:
+            return plain
+    raise TypeError(problem)
+
+
 def check_models(value: Any) -> None:
     """Raises TypeError if a pydantic model in a value would not survive a round trip through its plain form,
     for example because a field is excluded."""
@@ -499,9 +518,20 @@ def _with_sorted_fields(value: Any, dump: Any, form: _Form) -> Any:
     if isinstance(value, Mapping):
         return {key: _with_sorted_fields(value.get(key), part, form) for key, part in dump.items()}
     fields = fields_of(value) or {}
-    names = sorted(dump) if dump.keys() <= fields.keys() else dump
+    names = sorted(dump) if dump.keys() <= fields.keys() else list(dump)
+    if form.omits_unset and _is_model(type(value)):
+        names = [name for name in names if not _is_unset(value, name, fields)]
     parts = {name: _with_sorted_fields(fields.get(name), dump[name], form) for name in names}
     return _with_aliases(type(value), parts) if form.is_sent else parts
+
+
+def _is_unset(model: Any, name: str, fields: dict[str, Any]) -> bool:
+    """Whether reading would give a model's field its value anyway. A literal may be the tag of a union."""
+    field = type(model).model_fields.get(name)
+    if field is None or name in model.model_fields_set or get_origin(field.annotation) is Literal:
+        return False
+    options = {"validated_data": fields} if getattr(field, "default_factory_takes_validated_data", 0) else {}
+    return bool(fields.get(name) == field.get_default(call_default_factory=True, **options))
 
 
 def _with_aliases(kind: Any, parts: dict[str, Any]) -> dict[str, Any]:

@@ -8,7 +8,8 @@ The rule:
   or under the same key of a dict. A record that is removed takes them along.
 - An item of a list passes them to an equal item, wherever that has moved. Items have no names, so if one with
   unknown fields is gone and a new one has come, nothing tells whether it is the same. The update is refused
-  then. So is any change of a set that has unknown fields, except emptying it.
+  then. So is any change of a set that has unknown fields, except emptying it, and any update of a list that a
+  validator has reordered or filtered.
 - A class may use a field without declaring it, as when a validator converts an old format. Such a field is
   dropped, because it would undo the update.
 """
@@ -17,19 +18,24 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Hashable, Iterator, Mapping
+from datetime import date
+from decimal import Decimal
+from enum import Enum
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
+from uuid import UUID
 
 import msgspec
 
 from quorate.primitives.wire.codec import decode_value, describe_path, encode_value
-from quorate.primitives.wire.typed_codec import Path, field_names, fields_of
+from quorate.primitives.wire.typed_codec import Path, field_names, fields_of, to_plain_form
 from quorate.primitives.wire.unreadable import Unreadable
 
 _NESTED: Final = (dict, list)
+_SEQUENCES: Final = (list, tuple, deque)
 
 
-class _Part(NamedTuple):
+class Part(NamedTuple):
     """A part of a value, as an object and in its stored form."""
 
     value: Any
@@ -45,20 +51,84 @@ class _Field(NamedTuple):
     content: Any
 
 
+class Moves:
+    """What has become of the records in one update."""
+
+    def __init__(self) -> None:
+        self.kept: Final[set[int]] = set()
+        """The ids of the stored forms that have passed their unknown fields on."""
+        self.new_kinds: Final[set[type]] = set()
+        """The classes of the records that take no other record's place."""
+
+
+class Origins(dict[int, tuple[Any, Part]]):
+    """Maps the id of each object that a program was given to that object, and to the stored part that it was
+    decoded from. Only values with unknown fields are noted."""
+
+    def note(self, read: Callable[[bytes], Any], value: Any, stored: bytes) -> Part | None:
+        """Notes the objects within ``value``, which ``read`` has just made of ``stored``. Returns the value
+        as it is now, or None if it has no unknown fields."""
+        form = decode_value(stored)
+        if not _has_unknown(Part(value, form)):
+            return None
+        original = Part(read(stored), form)
+        self._add(value, original)
+        return original
+
+    def _add(self, value: Any, original: Part) -> None:
+        live, original = _unwrap(Part(value, original.form)), _unwrap(original)
+        if type(live.form) not in _NESTED:
+            return
+        self[id(live.value)] = live.value, original
+        if type(live.value) not in _SEQUENCES or _is_as_stored(original):
+            originals = _split(original)[0]
+            for name, part in _split(live)[0].items():
+                if name in originals:
+                    self._add(part.value, originals[name])
+
+    @staticmethod
+    def list_records(original: Part | None) -> Iterator[Part]:
+        """Yields the records with unknown fields in a result of :meth:`note`."""
+        return (record for record, _ in (() if original is None else _list_unknown(original)))
+
+
+class _Update(NamedTuple):
+    origins: Origins
+    moves: Moves
+    remedy: str
+
+
+def read_part(read: Callable[[bytes], Any], stored: bytes) -> Part:
+    """Decodes a value both as an object and in its stored form."""
+    return Part(read(stored), decode_value(stored))
+
+
 def keep_unknown_fields(read: Callable[[bytes], Any], stored: bytes, update: bytes) -> bytes:
     """Returns the encoded value ``update``, with the unknown fields of the value that it replaces. ``read``
     decodes the bytes of both. Raises TypeError if a field's place is in doubt, or TooLarge."""
     old_value = read(stored)
-    if isinstance(old_value, Unreadable):
+    if isinstance(old_value, Unreadable) or not _has_unknown(old := Part(old_value, decode_value(stored))):
         return update
-    old = _Part(old_value, decode_value(stored))
-    if not _has_unknown(old):
-        return update
-    new = _Part(read(update), decode_value(update))
+    remedy = "use the newer class, or replace the whole value with a plain put or set"
+    return add_unknown_fields(read, old, read(update), update, Origins(), Moves(), remedy)
+
+
+def add_unknown_fields(
+    read: Callable[[bytes], Any],
+    old: Part | None,
+    value: Any,
+    update: bytes,
+    origins: Origins,
+    moves: Moves,
+    remedy: str,
+) -> bytes:
+    """Like :func:`keep_unknown_fields`, for the ``value`` that ``update`` encodes. An object in ``origins``
+    keeps its own fields, wherever it is. The outcome is added to ``moves``."""
+    new = Part(value, decode_value(update))
     groups: dict[tuple[type, Any], list[_Field]] = {}
-    for field in list(_place_fields(old, new, ())):
+    for field in list(_place_fields(old, new, (), _Update(origins, moves, remedy))):
         groups.setdefault((field.kind, field.name), []).append(field)
-    identity, update = _identify(new.value), encode_value(new.form)  # An unchanged set has its old form.
+    identity, update = _identify(read(update)), encode_value(new.form)  # An unchanged set has its old form.
     for fields in groups.values():
         for record, _, name, content in fields:
             if type(record) is list:
@@ -73,88 +143,146 @@ def keep_unknown_fields(read: Callable[[bytes], Any], stored: bytes, update: byt
     return update
 
 
-def _has_unknown(part: _Part) -> bool:
+def find_ignored_field(read: Callable[[bytes], Any], value: Any, plain: Any) -> str:
+    """Returns the quoted name of a field of ``plain`` that has no effect on ``value``, which ``read`` has
+    made of it. Returns an empty string if there is none."""
+    if not _has_unknown(Part(value, plain)):
+        return ""
+    whole = Part(value, decode_value(encode_value(plain)))
+    groups: dict[Any, list[Any]] = {}
+    for (_, record), name in _list_unknown(whole):
+        if type(record) is not dict:
+            return repr(name)
+        groups.setdefault(name, []).append(record)
+    identity = _identify(value)
+    for name, records in groups.items():
+        contents = [record.pop(name) for record in records]
+        if _identify(read(encode_value(whole.form))) == identity:
+            return repr(name)
+        for record, content in zip(records, contents, strict=True):
+            record[name] = content
+    return ""
+
+
+def _has_unknown(part: Part) -> bool:
+    return type(part.form) in _NESTED and next(_list_unknown(part), None) is not None
+
+
+def _list_unknown(part: Part) -> Iterator[tuple[Part, Any]]:
+    """Yields the name of each unknown field, after its record or the set around that."""
     value, form = part = _unwrap(part)
-    if type(form) not in _NESTED:
-        return False
     if isinstance(value, set | frozenset):
-        return bool(_list_set_fields(part))
-    known, unknown = _split(part)
-    return bool(unknown) or any(map(_has_unknown, known.values()))
+        yield from ((part, name) for name in _list_set_fields(part))
+    elif type(form) in _NESTED:
+        known, unknown = _split(part)
+        yield from ((part, name) for name in unknown)
+        for inner in known.values():
+            if type(inner.form) in _NESTED:
+                yield from _list_unknown(inner)
 
 
-def _place_fields(old: _Part, new: _Part, path: Path) -> Iterator[_Field]:
-    old, new = _unwrap(old), _unwrap(new)
-    if type(old.form) not in _NESTED or type(old.form) is not type(new.form):
+def _place_fields(old: Part | None, new: Part, path: Path, update: _Update) -> Iterator[_Field]:
+    new = _unwrap(new)
+    if type(new.form) not in _NESTED:
         return
-    if type(old.value) is not type(new.value):
+    if id(new.value) in update.origins:
+        old = update.origins[id(new.value)][1]
+    elif old is not None:
+        old = _unwrap(old)
+    if old is None or type(old.form) is not type(new.form) or type(old.value) is not type(new.value):
+        if update.origins:  # It may contain objects that have moved here.
+            kind: type = type(new.value)
+            if field_names(kind) is not None:
+                update.moves.new_kinds.add(kind)
+            for name, part in _split(new)[0].items():
+                yield from _place_fields(None, part, (*path, name), update)
         return
+    update.moves.kept.add(id(old.form))
     if isinstance(old.value, set | frozenset):
         if new.value and _list_set_fields(old):
             if _identify(old.value) != _identify(new.value):
-                raise _doubt_error(path)
+                raise _doubt_error(path, update)
             new.form[:] = old.form
         return
     (old_parts, unknown), (new_parts, _) = _split(old), _split(new)
-    if type(old.value) in (list, tuple):
-        yield from _place_in_items(old_parts, new_parts, path)
+    if type(old.value) in _SEQUENCES:
+        has_unknown = any(map(_has_unknown, old_parts.values()))
+        if has_unknown and not _is_as_stored(old):
+            raise _doubt_error(path, update)
+        if has_unknown or update.origins:
+            yield from _place_in_items(old_parts, new_parts, path, update)
         return
     for name, content in unknown.items():
         if type(new.form) is list or name not in new.form:
             yield _Field(new.form, type(new.value), name, content)
-    for name, part in old_parts.items():
-        if name in new_parts:
-            yield from _place_fields(part, new_parts[name], (*path, name))
+    for name, part in new_parts.items():
+        yield from _place_fields(old_parts.get(name), part, (*path, name), update)
 
 
-def _place_in_items(old: dict[Any, _Part], new: dict[Any, _Part], path: Path) -> Iterator[_Field]:
-    if not any(map(_has_unknown, old.values())):
-        return
-    unmatched: dict[Hashable, deque[_Part]] = {}
+def _place_in_items(
+    old: dict[Any, Part], new: dict[Any, Part], path: Path, update: _Update
+) -> Iterator[_Field]:
+    origins = {index: update.origins.get(id(_unwrap(item).value)) for index, item in new.items()}
+    followed = {id(origin[1].form) for origin in origins.values() if origin is not None}
+    unmatched: dict[Hashable, deque[Part]] = {}
     for item in old.values():
-        unmatched.setdefault(_identify(item.value), deque()).append(item)
+        if id(item.form) not in followed:
+            unmatched.setdefault(_identify(item.value), deque()).append(item)
     has_new_item = False
-    matches: dict[Hashable, list[_Part]] = {}
+    matches: dict[Hashable, list[Part]] = {}
     for index, item in new.items():
-        if equals := unmatched.get(identity := _identify(item.value)):
-            matches.setdefault(identity, []).append(match := equals.popleft())
-            yield from _place_fields(match, item, (*path, index))
-        else:
-            has_new_item = True
+        match = None
+        if origins[index] is None:
+            if equals := unmatched.get(identity := _identify(item.value)):
+                matches.setdefault(identity, []).append(match := equals.popleft())
+            else:
+                has_new_item = True
+        yield from _place_fields(match, item, (*path, index), update)
     for identity, gone in unmatched.items():
         # Of items that differ only in unknown fields, nothing tells which ones were removed.
         lookalikes = [*gone, *matches[identity]] if gone and identity in matches else []
         if (has_new_item and any(map(_has_unknown, gone))) or (
             any(map(_has_unknown, lookalikes)) and any(one.form != gone[0].form for one in lookalikes)
         ):
-            raise _doubt_error(path)
+            raise _doubt_error(path, update)
 
 
-def _doubt_error(path: Path) -> TypeError:
+def _is_as_stored(part: Part) -> bool:
+    """Whether reading has kept each item in its place, judged by the parts that kept their type."""
+    value, form = part = _unwrap(part)
+    if type(form) not in _NESTED:
+        if isinstance(value, UUID | Decimal | Enum | date):
+            value = to_plain_form(value)
+        return type(value) is not type(form) or value == form or value != value  # NaN is not equal.
+    if type(value) in _SEQUENCES and len(value) != len(form):
+        return False
+    return all(map(_is_as_stored, _split(part)[0].values()))
+
+
+def _doubt_error(path: Path, update: _Update) -> TypeError:
     return TypeError(
         f"{describe_path(path)} has items with stored fields that their class does not declare, and this "
-        "update could lose them: use the newer class, or replace the whole value with a plain put or set"
+        f"update could lose them: {update.remedy}"
     )
 
 
-def _unwrap(part: _Part) -> _Part:
+def _unwrap(part: Part) -> Part:
     while getattr(type(part.value), "__pydantic_root_model__", False):
-        part = _Part(part.value.root, part.form)
+        part = Part(part.value.root, part.form)
     return part
 
 
-def _split(part: _Part) -> tuple[dict[Any, _Part], dict[Any, Any]]:
+def _split(part: Part) -> tuple[dict[Any, Part], dict[Any, Any]]:
     """Returns the parts of a record, dict or list by name or index, and the unknown fields of a record."""
     value, form = part
     forms = form if type(form) is dict else dict(enumerate(form))
     if isinstance(value, Mapping) and type(form) is dict:
         if len(value) == len(form) and value.keys() != form.keys():  # Keys such as ints are stored as text.
-            return dict(zip(value, map(_Part, value.values(), form.values()), strict=True)), {}
-        known = {key: _Part(value[key], content) for key, content in form.items() if key in value}
+            return dict(zip(value, map(Part, value.values(), form.values()), strict=True)), {}
+        known = {key: Part(value[key], content) for key, content in form.items() if key in value}
         return known, {key: content for key, content in form.items() if key not in value}
     if isinstance(value, list | tuple | deque):
-        is_aligned = type(form) is list and len(value) == len(form)
-        return dict(enumerate(map(_Part, value, form))) if is_aligned else {}, {}
+        return dict(enumerate(map(Part, value, form))) if type(form) is list else {}, {}
     kind: Any = type(value)
     names = _map_stored_names(kind)
     if names is None or (type(form) is list) != (0 in names):
@@ -166,7 +294,7 @@ def _split(part: _Part) -> tuple[dict[Any, _Part], dict[Any, Any]]:
         if name is None:
             unknown[key] = content
         elif name in fields:
-            known[name] = _Part(fields[name], content)
+            known[name] = Part(fields[name], content)
     return known, unknown
 
 
@@ -192,7 +320,7 @@ def _map_stored_names(kind: Any) -> dict[Any, str] | None:
     return aliases | {name: name for name in names}
 
 
-def _list_set_fields(part: _Part) -> set[Any]:
+def _list_set_fields(part: Part) -> set[Any]:
     """Returns the stored names in a set that none of its records declares. A set has no order by which to
     pair its items with their forms. But they are hashable, so each dict among the forms is a record."""
 

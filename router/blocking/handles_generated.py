@@ -1,11 +1,11 @@
 """The blocking classes. Do not edit: ``make generated`` writes them from the async ones."""
-# mypy: disable-error-code="no-any-return"
+# mypy: disable-error-code="no-any-return, overload-cannot-match, misc"
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 from datetime import datetime
-from typing import Any, Generic, Never, overload
+from typing import Any, Concatenate, Generic, Never, overload
 
 from typing_extensions import TypeForm
 
@@ -24,6 +24,7 @@ from quorate.primitives.types.kv.handle_lease import LeaseInfo, LeaseLike
 from quorate.primitives.types.kv.handle_steps import AnyStep, Check, KvEntry, TransactionResult
 from quorate.primitives.types.log.handle import KEEP, LogEntry, LogInfo
 from quorate.primitives.types.machine.handle import FailedCall
+from quorate.primitives.types.machine.handle_calls import OMITTED, P, Returned
 from quorate.primitives.types.map.handle import _ANY_VALUE, Added, Entry
 from quorate.primitives.types.map.handle_cached import CachedMap
 from quorate.primitives.types.rate_limit.handle import RateDecision
@@ -3285,35 +3286,76 @@ class Machine(Handle):
     """A replicated state machine of your own class; see :class:`StateMachine`.
 
     ``kind`` is the class or its name. A plain name means version 1; ``"Seats:2"`` selects version 2. The
-    nodes must have loaded the class: ``quorate serve --machine MODULE``. The first call creates the machine.
-    If ``kind`` has a higher version than the machine, the first command upgrades the machine, provided that
+    nodes must have loaded the class: ``quorate serve --machine MODULE``. The first command creates the
+    machine. If ``kind`` has a higher version than the machine, the first command upgrades it, provided that
     all nodes have loaded that version. Without ``kind``, calls use the machine's current class and version.
 
     In Python, the handle's ``auto_upgrade=True`` applies to every :meth:`ask`.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
     command takes effect exactly once, however often the client has to send it. ``CommandRefused`` has the
-    reason that the machine gave. ``read`` sets the consistency level of a query; the default is the handle's.
+    reason that the machine gave. Its subclass ``CallMismatch`` says that the class lacks the method, or that
+    the arguments do not fit. ``read`` sets the consistency level of a query; the default is the handle's.
     """
 
-    def call(self, command: str, *arguments: codec.Value, timeout: Duration | None = None) -> Any:
+    @overload
+    def call(
+        self, command: Callable[Concatenate[Any, P], Returned], /, *arguments: P.args, **keywords: P.kwargs
+    ) -> Returned: ...
+    @overload
+    def call(
+        self, command: Callable[..., Returned], /, *arguments: Any, timeout: Duration, **keywords: Any
+    ) -> Returned: ...
+    @overload
+    def call(
+        self, command: str, /, *arguments: codec.Value, timeout: Duration | None = None,
+        **keywords: codec.Value
+    ) -> Any: ...
+    def call(
+        self, command: Callable[..., Any] | str, /, *arguments: codec.Value,
+        timeout: Duration | None = OMITTED, **keywords: Any
+    ) -> Any:
         """Runs the command with this name, and returns its result.
 
-        In Python, an argument such as a dataclass, a pydantic model, a ``UUID`` or a ``Decimal`` arrives in
-        the plain form that a typed map stores, with all its fields. Raises TypeError for a model that would
-        not come back equal from that form.
+        In Python, pass the method itself, as in ``call(Seats.reserve, "A1", who="ann")``. Type checkers then
+        check the arguments, and the result has its annotated type. With a name, the result is plain. An
+        argument or result that would not come back equal is refused, and the call changes nothing.
         """
-        return self._call(timeout, "call", command, *arguments)
+        return self._call_machine(timeout, "call", command, *arguments, **keywords)
 
+    @overload
     def ask(
-        self, query: str, *arguments: codec.Value, read: ReadLevel | None = None, auto_upgrade: bool = False,
-        timeout: Duration | None = None
+        self, query: Callable[Concatenate[Any, P], Returned], /, *arguments: P.args, **keywords: P.kwargs
+    ) -> Returned: ...
+    @overload
+    def ask(
+        self, query: Callable[..., Returned], /, *arguments: Any, timeout: Duration, **keywords: Any
+    ) -> Returned: ...
+    @overload
+    def ask(
+        self, query: Callable[..., Returned], /, *arguments: Any, read: ReadLevel,
+        timeout: Duration | None = None, **keywords: Any
+    ) -> Returned: ...
+    @overload
+    def ask(
+        self, query: str, /, *arguments: codec.Value, read: ReadLevel | None = None,
+        auto_upgrade: bool = False, timeout: Duration | None = None, **keywords: codec.Value
+    ) -> Any: ...
+    def ask(
+        self, query: Callable[..., Any] | str, /, *arguments: codec.Value, read: ReadLevel | None = OMITTED,
+        auto_upgrade: bool = False, timeout: Duration | None = OMITTED, **keywords: Any
     ) -> Any:
-        """Returns the result of the query with this name, or None if the machine does not exist. Raises
-        UpgradeNeeded if the machine runs an older version than ``kind``. With ``auto_upgrade``, the call
-        upgrades the machine instead of raising, which needs the right to write.
+        """Returns the result of the query with this name. Before the machine's first command, the query runs
+        on empty tables; without ``kind``, the result is then None. Raises UpgradeNeeded if the machine
+        runs an older version than ``kind``. With ``auto_upgrade``, the call upgrades the machine instead
+        of raising, which needs the right to write.
+
+        In Python, pass the method itself, as for :meth:`call`. If it has a parameter with the name of an
+        option, such as ``read``, it gets that keyword.
         """
-        return self._call(timeout, "ask", query, *arguments, read=read, auto_upgrade=auto_upgrade)
+        return self._call_machine(
+            timeout, "ask", query, *arguments, read=read, auto_upgrade=auto_upgrade, **keywords
+        )
 
     def upgrade(self, *, timeout: Duration | None = None) -> int:
         """Converts the machine to the version of ``kind``, as the handle's next command would. Returns the

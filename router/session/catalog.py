@@ -72,6 +72,16 @@ class CatalogRequests:
         call.name = (namespace, name)
         return self._dispatcher.start(now_ms, call)
 
+    def ask_new(
+        self, now_ms: int, ref: Reference, args: list[Any], body: bytes, *, token: Any = None
+    ) -> Call:
+        """Starts a query of a user's state machine that does not exist; see ``CatalogOp.ASK_NEW``."""
+        call = Call(
+            CallKind.QUERY, Type.CATALOG, CatalogOp.ASK_NEW, pack([ref.namespace, ref.name, *args]), body
+        )
+        call.name, call.token = (ref.namespace, ref.name), token
+        return self._dispatcher.start(now_ms, call)
+
     def list_names(
         self,
         now_ms: int,

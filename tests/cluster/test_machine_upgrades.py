@@ -99,7 +99,8 @@ def test_a_query_upgrades_what_an_older_client_has_created_if_its_handle_says_so
         purse = client.machine("purse", kind="Purse:2", auto_upgrade=True, read=quorate.Stale(60))
         wait_until(lambda: client.machine("purse", read=quorate.Stale(60)).version() == 1)
         assert purse.ask("amount") == 500
-        assert client.machine("none", kind="Purse:2", auto_upgrade=True).ask("amount") is None
+        with pytest.raises(quorate.QuorateError, match=r"KeyError in Purse2\.amount"):
+            client.machine("none", kind="Purse:2", auto_upgrade=True).ask("amount")
         assert not client.machine("none").exists()
         with pytest.raises(ValueError, match="open the state machine with kind"):
             client.machine("purse", auto_upgrade=True)

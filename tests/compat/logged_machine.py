@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from quorate.primitives.types.machine.base import StateMachine, StateTable, command, query
+from quorate.primitives.types.machine.base import StateMachine, command, query
+from quorate.primitives.types.machine.handle import StateTable  # Release 1.3 has it here, too.
 from quorate.primitives.types.machine.loading import register
 
 NAME = "LoggedSeats"

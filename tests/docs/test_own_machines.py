@@ -63,8 +63,8 @@ def test_its_second_version_goes_on_with_what_the_first_has_reserved(tmp_path: P
         for seat in ("a1", "A1", "a2", "a3", "a4"):
             assert seats.call("reserve", seat, "ann")
         seats.kind = Seats2
-        seats.call("pay", "a1", "ann")
-        seats.call("pay", "a1", "ann")
+        seats.call("pay", "a1", "ann", "9.50")
+        seats.call("pay", "a1", "ann", "9.50")
         with pytest.raises(quorate.CommandRefused, match="ann has four seats"):
             seats.call("reserve", "a5", "ann")
         seats.advance(600)
@@ -110,8 +110,21 @@ def test_it_runs_in_a_cluster_and_is_upgraded_while_it_serves(tmp_path: Path) ->
             )
             with pytest.raises(CommandRefused, match="cat has four seats"):
                 seats.call("reserve", "C5", "cat")
-            seats.call("pay", "B8", "bob")
+            seats.call("pay", "B8", "bob", "9.50")
         assert cluster.status("--hashes", name="n1")["hashes_missing"] == []
+
+
+def test_a_call_waits_for_a_restarted_node_to_register_its_class(tmp_path: Path) -> None:
+    (tmp_path / "seats.py").write_text(FILES[0][1])
+    with a_cluster(tmp_path, groups=1) as cluster:
+        cluster.start("n1", "n2", more=["--machine", "seats"], folder=tmp_path)
+        cluster.start("n3")
+        cluster.wait_until_ready(*NAMES)
+        assert cluster.nodes.pop("n3").end() == 0
+        cluster.start("n3", more=["--machine", "seats"], folder=tmp_path)
+        run(tmp_path, "-m", "quorate", "member", "ls", f"--wait={GUARD_S}", url=cluster.url("n3"))
+        with blocking.connect(cluster.url()) as client:
+            assert client.machine("monday", kind="Seats").call("reserve", "A1", "ann")
 
 
 def restart(cluster: Cluster, name: str, folder: Path) -> None:

@@ -25,9 +25,10 @@ from quorate.bench.verify.workloads.histories import (
 from quorate.bench.verify.workloads.runtime import Runtime
 from quorate.bench.verify.workloads.workload import LIMITS_MS, Workload
 from quorate.primitives.errors import CommandRefused, WatchOverflow
-from quorate.primitives.types.machine.base import StateMachine, StateTable, command, query
+from quorate.primitives.types.machine.base import StateMachine, command, query
 from quorate.primitives.types.machine.handle import Machine
 from quorate.primitives.types.machine.loading import register
+from quorate.primitives.types.machine.state import StateTable
 from quorate.router.client.openers import Openers
 
 FACES: Final = 11

@@ -11,7 +11,8 @@ from quorate.primitives.host.rows.layout import INTERNAL_ID, TARGET, HostTable, 
 from quorate.primitives.host.rows.tables import BufferedTable, Tables
 from quorate.primitives.host.slots import MovedSlot
 from quorate.primitives.replicated.machine import Machine
-from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId
+from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.limits import INT_MAX
 from quorate.primitives.wire.records import Type
 
 _INSTANCE_BYTES: Final = 460
@@ -175,6 +176,16 @@ class Instances:
             digests = self.slot_table(key[0], HostTable.DIGEST)
         moved = self._moved.get(key[0])
         return Instance(self._tables, key, machine, type, config, moved=moved, digests=digests)
+
+    def make_empty_machine(self, slot: int, class_name: object) -> Instance | None:
+        """Returns a user's state machine without rows, for a query. No primitive has its id. Returns None if
+        ``class_name`` is no text, or if the group hosts no state machines."""
+        machine = self._machines.get(Type.MACHINE)
+        if machine is None or not isinstance(class_name, str):
+            return None
+        key = (slot, PrimitiveId(SlotId(slot), Revision(INT_MAX)), 0)
+        config, digests = class_name.encode(errors="replace"), self.slot_table(slot, HostTable.DIGEST)
+        return Instance(self._tables, key, machine, Type.MACHINE, config, None, digests)
 
     def open(self, key: Target, machine: Machine, config: bytes) -> Instance:
         """Creates and returns the partition ``key``, which must not exist yet. The creation is undone if the

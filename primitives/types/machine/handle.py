@@ -1,24 +1,29 @@
 """The client API of user-defined state machines."""
+# mypy takes a ParamSpec to cover the options of a call, although it matches later overloads.
+# mypy: disable-error-code="overload-cannot-match"
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Concatenate, overload
 
-from quorate.primitives.errors import Code, UpgradeNeeded
+from quorate.primitives.errors import CallMismatch, UpgradeNeeded
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel
 from quorate.primitives.handles.many import PartitionScan
 from quorate.primitives.handles.marks import READ, WRITE, single_request
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
 from quorate.primitives.handles.watching import Watch, WatchedHandle
+from quorate.primitives.levels import LEVEL_OF_TYPED_CALLS
 from quorate.primitives.public import publish
 from quorate.primitives.types.machine.base import StateMachine as StateMachine
-from quorate.primitives.types.machine.base import StateTable as StateTable
 from quorate.primitives.types.machine.base import command as command
 from quorate.primitives.types.machine.base import query as query
+from quorate.primitives.types.machine.handle_calls import OMITTED, P, Returned, prepare_call, takes_keyword
 from quorate.primitives.types.machine.machine import MachineMachine, Op, QueryOp
-from quorate.primitives.types.machine.values import encode_arguments
+from quorate.primitives.types.machine.state import StateTable as StateTable
+from quorate.primitives.types.machine.state import StateValue as StateValue
+from quorate.primitives.types.machine.values import Checks
 from quorate.primitives.types.machine.versions import check_declared
 from quorate.primitives.wire.codec import Key, Value, encode_key, read_key, read_value
 from quorate.primitives.wire.limits import INT_MAX
@@ -57,15 +62,16 @@ class Machine(WatchedHandle):
     """A replicated state machine of your own class; see :class:`StateMachine`.
 
     ``kind`` is the class or its name. A plain name means version 1; ``"Seats:2"`` selects version 2. The
-    nodes must have loaded the class: ``quorate serve --machine MODULE``. The first call creates the machine.
-    If ``kind`` has a higher version than the machine, the first command upgrades the machine, provided that
+    nodes must have loaded the class: ``quorate serve --machine MODULE``. The first command creates the
+    machine. If ``kind`` has a higher version than the machine, the first command upgrades it, provided that
     all nodes have loaded that version. Without ``kind``, calls use the machine's current class and version.
 
     In Python, the handle's ``auto_upgrade=True`` applies to every :meth:`ask`.
 
     Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
     command takes effect exactly once, however often the client has to send it. ``CommandRefused`` has the
-    reason that the machine gave. ``read`` sets the consistency level of a query; the default is the handle's.
+    reason that the machine gave. Its subclass ``CallMismatch`` says that the class lacks the method, or that
+    the arguments do not fit. ``read`` sets the consistency level of a query; the default is the handle's.
     """
 
     TYPE = MachineMachine.TYPE
@@ -73,7 +79,7 @@ class Machine(WatchedHandle):
     SETTING = "kind"
     EVENTS = EventShape(key=read_key, value=read_value)
 
-    __slots__ = ("_auto_upgrade", "_class", "_version")
+    __slots__ = ("_auto_upgrade", "_checks", "_class", "_kind", "_version")
 
     def __init__(
         self,
@@ -88,6 +94,8 @@ class Machine(WatchedHandle):
         if auto_upgrade and kind is None:
             raise ValueError("auto_upgrade needs the new version: open the state machine with kind")
         self._auto_upgrade = auto_upgrade
+        self._checks: int = Checks.NONE
+        self._kind = kind if isinstance(kind, type) else None
         self._class = ""
         self._version = 0
         if isinstance(kind, type) and issubclass(kind, StateMachine):
@@ -103,35 +111,87 @@ class Machine(WatchedHandle):
         config = self._class.encode() if self._class else None
         super().__init__(port, namespace, name, partitions=0, config=config, read=read)
 
+    @overload
+    async def call(
+        self, command: Callable[Concatenate[Any, P], Returned], /, *arguments: P.args, **keywords: P.kwargs
+    ) -> Returned: ...
+    @overload
+    async def call(self, command: str, /, *arguments: Value, **keywords: Value) -> Any: ...
     @single_request(WRITE)
-    async def call(self, command: str, *arguments: Value) -> Any:
+    async def call(self, command: Callable[..., Any] | str, /, *arguments: Value, **keywords: Any) -> Any:
         """Runs the command with this name, and returns its result.
 
-        In Python, an argument such as a dataclass, a pydantic model, a ``UUID`` or a ``Decimal`` arrives in
-        the plain form that a typed map stores, with all its fields. Raises TypeError for a model that would
-        not come back equal from that form."""
-        args: list[Any] = [self._class, self._version, command]
-        answer = await self._port.command(self._ref, Op.CALL, args, encode_arguments(arguments))
-        return read_value(answer.result)
+        In Python, pass the method itself, as in ``call(Seats.reserve, "A1", who="ann")``. Type checkers then
+        check the arguments, and the result has its annotated type. With a name, the result is plain. An
+        argument or result that would not come back equal is refused, and the call changes nothing."""
+        callee, body = prepare_call(self._kind, command, arguments, keywords, self._checks)
+        answer = await self._port.command(self._ref, Op.CALL, [self._class, self._version, callee.name], body)
+        return callee.read_result(answer.result)
 
-    @single_request(READ)
+    @overload
     async def ask(
-        self, query: str, *arguments: Value, read: ReadLevel | None = None, auto_upgrade: bool = False
+        self, query: Callable[Concatenate[Any, P], Returned], /, *arguments: P.args, **keywords: P.kwargs
+    ) -> Returned: ...
+    @overload
+    async def ask(
+        self, query: Callable[..., Returned], /, *arguments: Any, read: ReadLevel, **keywords: Any
+    ) -> Returned: ...
+    @overload
+    async def ask(
+        self,
+        query: str,
+        /,
+        *arguments: Value,
+        read: ReadLevel | None = None,
+        auto_upgrade: bool = False,
+        **keywords: Value,
+    ) -> Any: ...
+    @single_request(READ)  # type: ignore[misc]  # A method's own parameter `read` may have any type.
+    async def ask(
+        self,
+        query: Callable[..., Any] | str,
+        /,
+        *arguments: Value,
+        read: ReadLevel | None = OMITTED,
+        auto_upgrade: bool = False,
+        **keywords: Any,
     ) -> Any:
-        """Returns the result of the query with this name, or None if the machine does not exist. Raises
-        UpgradeNeeded if the machine runs an older version than ``kind``. With ``auto_upgrade``, the call
-        upgrades the machine instead of raising, which needs the right to write."""
-        args: list[Any] = [self._class, self._version, query]
-        body = encode_arguments(arguments)
+        """Returns the result of the query with this name. Before the machine's first command, the query runs
+        on empty tables; without ``kind``, the result is then None. Raises UpgradeNeeded if the machine runs
+        an older version than ``kind``. With ``auto_upgrade``, the call upgrades the machine instead of
+        raising, which needs the right to write.
+
+        In Python, pass the method itself, as for :meth:`call`. If it has a parameter with the name of an
+        option, such as ``read``, it gets that keyword."""
+        level = self._read
+        if read is not OMITTED:
+            if takes_keyword(self._kind, query, "read", len(arguments)):
+                keywords["read"] = read
+            else:
+                level = read or level
+        callee, body = prepare_call(self._kind, query, arguments, keywords, self._checks)
+        port, args = self._port, [self._class, self._version, callee.name]
         try:
-            answer = await self._port.query(self._ref, QueryOp.ASK, args, body, read=read or self._read)
+            answer = await port.query(self._ref, QueryOp.ASK, args, body, read=level)
         except UpgradeNeeded:
             if not (auto_upgrade or self._auto_upgrade):
                 raise
             await self.upgrade()
             # A weaker read could come from a replica that has not applied the upgrade yet.
-            answer = await self._port.query(self._ref, QueryOp.ASK, args, body, read=LINEARIZABLE)
-        return None if answer is None or answer.code != Code.OK else read_value(answer.result)
+            answer = await port.query(self._ref, QueryOp.ASK, args, body, read=LINEARIZABLE)
+        if answer is None:
+            if isinstance(query, str) and not (self._class and port._feature_level() >= LEVEL_OF_TYPED_CALLS):
+                return None
+            if not self._class:
+                raise CallMismatch(f"{self!r} has had no command, so it has no class: open it with kind")
+            answer = await port._ask_new(self._ref, args, body)
+        return callee.read_result(answer.result)
+
+    def _check_arguments(self) -> None:
+        """Has the nodes check the plain arguments of calls by name, if they can. The shell only guesses their
+        types. The client must be connected."""
+        if self._port._feature_level() >= LEVEL_OF_TYPED_CALLS:
+            self._checks = Checks.ARGUMENTS
 
     async def upgrade(self) -> int:
         """Converts the machine to the version of ``kind``, as the handle's next command would. Returns the

@@ -7,7 +7,7 @@ storing such a value raises an error, whose message says how to convert the valu
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, MappingView
+from collections.abc import Iterator, Mapping, MappingView, Sequence
 from dataclasses import fields, is_dataclass
 from datetime import datetime
 from enum import Enum
@@ -19,6 +19,16 @@ from quorate.primitives.wire.limits import VALUE_DEPTH_MAX
 from quorate.primitives.wire.unreadable import Unreadable
 
 _SCALARS: Final = frozenset((type(None), bool, int, float, str, bytes))
+
+
+class Checks:
+    """What a call asks the node to check, beyond the arguments that it converts."""
+
+    NONE: Final = 0
+    ARGUMENTS: Final = 1
+    """No text takes the place of a number, or the reverse."""
+    RESULT: Final = 2
+    """Also, the result comes back equal through its annotation."""
 
 
 def encode_stored_key(key: object) -> bytes:
@@ -59,21 +69,24 @@ def encode_output(value: Any) -> bytes:
     return encode_value(to_plain_form(value))
 
 
-def encode_arguments(arguments: tuple[Any, ...]) -> bytes:
+def encode_arguments(arguments: Sequence[Any], keywords: dict[str, Any], checks: int = Checks.NONE) -> bytes:
     """Encodes the arguments of a client's call, in their plain form."""
+    body: Any = list(arguments)
+    if keywords or checks:
+        body = {"arguments": body, "keywords": keywords, "checks": checks}
     try:
-        return encode_value(list(arguments))
+        return encode_value(body)
     except TypeError:
         pass
     try:
-        return encode_value(as_builtins(list(arguments)))
+        return encode_value(as_builtins(body))
     except TypeError:
         pass
     # Imported lazily, because it loads msgspec.
     from quorate.primitives.wire.typed_codec import check_models, to_plain_form
 
-    data = encode_value(to_plain_form(arguments))
-    check_models(arguments)
+    data = encode_value(to_plain_form(body))
+    check_models(body)
     return data
 
 

@@ -6805,13 +6805,14 @@ func (h Log[V]) Position(ctx context.Context) (Position, bool, error) {
 // Machine is a replicated state machine of your own class; see StateMachine.
 //
 // WithKind is the class or its name. A plain name means version 1; "Seats:2" selects version 2. The nodes
-// must have loaded the class: quorate serve --machine MODULE. The first call creates the machine. If WithKind
-// has a higher version than the machine, the first command upgrades the machine, provided that all nodes have
+// must have loaded the class: quorate serve --machine MODULE. The first command creates the machine. If
+// WithKind has a higher version than the machine, the first command upgrades it, provided that all nodes have
 // loaded that version. Without WithKind, calls use the machine's current class and version.
 //
 // Every call waits for the cluster and fails with QuorateError if that fails. While the session lives, a
 // command takes effect exactly once, however often the client has to send it. [ErrCommandRefused] has the
-// reason that the machine gave. Read sets the consistency level of a query; the default is the handle's.
+// reason that the machine gave. Its subclass [ErrCallMismatch] says that the class lacks the method, or that
+// the arguments do not fit. Read sets the consistency level of a query; the default is the handle's.
 type Machine[K comparable, V any] struct{ handle }
 
 // MachineOf returns a [Machine], without I/O.
@@ -6856,9 +6857,10 @@ func (h MachineSteps[K, V]) Ask(query string, arguments []V, options ...Option) 
 	return s
 }
 
-// Ask returns the result of the query with this name, or nothing if the machine does not exist. Fails with
-// [ErrUpgradeNeeded] if the machine runs an older version than WithKind. With WithAutoUpgrade, the call
-// upgrades the machine instead of raising, which needs the right to write.
+// Ask returns the result of the query with this name. Before the machine's first command, the query runs on
+// empty tables; without WithKind, the result is then nothing. Fails with [ErrUpgradeNeeded] if the machine
+// runs an older version than WithKind. With WithAutoUpgrade, the call upgrades the machine instead of
+// raising, which needs the right to write.
 //
 // Options: [WithRead], [WithAutoUpgrade].
 func (h Machine[K, V]) Ask(ctx context.Context, query string, arguments []V, options ...Option) (V, error) {

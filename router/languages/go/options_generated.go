@@ -317,6 +317,11 @@ const ErrBadPosition Kind = "BadPosition"
 // or Reset. Reset the barrier if it is still broken, and wait again.
 const ErrBrokenBarrier Kind = "BrokenBarrier"
 
+// ErrCallMismatch: the state machine's class lacks this command or query, or the arguments do not fit its
+// parameters. The method did not run. Correct the call, or retry when all nodes run the class that the
+// program expects. It is a kind of [ErrCommandRefused].
+const ErrCallMismatch Kind = "CallMismatch"
+
 // ErrCancelled: the caller gave up. The error says whether the call may have taken effect.
 const ErrCancelled Kind = "Cancelled"
 
@@ -459,6 +464,8 @@ const ErrWatchOverflow Kind = "WatchOverflow"
 
 func (k Kind) parent() Kind {
 	switch k {
+	case ErrCallMismatch:
+		return ErrCommandRefused
 	case ErrClientClosed:
 		return ErrUnavailable
 	case ErrClusterMismatch:

@@ -142,6 +142,8 @@ class Rules:
             return self._check_id_query(request)
         if op == CatalogOp.IS_ABSENT:
             return self._check_absence_query(request.args)
+        if op == CatalogOp.ASK_NEW:
+            return self._check_absence_query([*request.args[:2], Type.MACHINE], op)
         return self._check_name_query(request)
 
     def _check_command(self, record: bytes) -> Decision:
@@ -237,15 +239,15 @@ class Rules:
             return _ALLOW
         return self._check_primitive(id, needed_right, (part.type, part.op, is_query))
 
-    def _check_absence_query(self, args: list[Any]) -> Decision:
-        """Checks access for a query that asks whether a primitive is absent. The query needs the right to
-        read that primitive."""
+    def _check_absence_query(self, args: list[Any], op: int = CatalogOp.IS_ABSENT) -> Decision:
+        """Checks access for a query about a primitive that may be absent. The query needs the right to read
+        that primitive."""
         if [type(item) for item in args] != [str, str, int]:
             return _MALFORMED
         subject = Subject(args[0], args[2], args[1])
         if self._guard.right_for(subject) >= Right.READ:
             return _ALLOW
-        operation = _operation_name(Type.CATALOG, CatalogOp.IS_ABSENT, True)
+        operation = _operation_name(Type.CATALOG, op, True)
         refusal = build_refusal(self._guard, subject, Right.READ, operation)
         return Deny(Code.DENIED, refusal.reason, refusal)
 

@@ -403,7 +403,30 @@ async def groups(group: quorate.Group[User, Job, int]) -> None:
             await registration.acknowledge(message, 1)
 
 
+class Credits(quorate.StateMachine, version=1):
+    balance = quorate.StateValue(Decimal(0), type=Decimal)
+    owner = quorate.StateValue(None, type=UUID | None)
+    calls = quorate.StateValue(0)
+
+    @quorate.command
+    def charge(self, price: Decimal, *, count: int = 1) -> Decimal:
+        assert_type(self.owner, UUID | None)
+        self.calls += 1
+        self.balance -= price * count
+        return self.balance
+
+    @quorate.query
+    def covers(self, price: Decimal) -> bool:
+        return price <= self.balance
+
+
 async def machines(machine: quorate.Machine) -> None:
+    assert_type(await machine.call(Credits.charge, Decimal(1), count=4), Decimal)
+    assert_type(await machine.ask(Credits.covers, price=Decimal(1)), bool)
+    assert_type(await machine.ask(Credits.covers, Decimal(1), read=quorate.Stale(1)), bool)
+    await machine.call(Credits.charge, 0.25)  # type: ignore[call-overload]
+    await machine.call(Credits.charge, Decimal(1), amount=4)  # type: ignore[call-arg]
+    await machine.ask(Credits.covers)  # type: ignore[call-overload]
     print(await machine.call("reserve", "1A", "ann"), await machine.ask("taken"), machine.watch("1A"))
     print(await machine.upgrade() + await machine.version())
     async for failed in machine.failed():

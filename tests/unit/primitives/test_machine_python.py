@@ -23,7 +23,7 @@ def machine(tested, module):
 
     def make(*lines, **options):
         body = "".join(f"    {line}\n" for line in lines)
-        show = "@quorate.query\ndef show(self): return self.rows"
+        show = "@quorate.query\ndef show(self): return self.rows\ndef later(self, one): pass"
         module("plain", f"@quorate.command\ndef run(self):\n{body}{show}", HEAD)
         return tested(CLASSES["Plain", 1], **options)
 
@@ -69,7 +69,7 @@ def test_results_and_events_may_have_tuples_enums_and_dataclasses(machine):
         ("self.rows[0] = Order(1, 2)", r"asdict\(value\).* Order\(\*\*stored\)"),
         ("self.rows[0] = {1}", r"sorted\(value\)"),
         ("self.rows[0] = {1: 2}", r"str\(key\)"),
-        ("self.after(1, self.run, State.PAID)", r"value\.value"),
+        ("self.after(1, self.later, State.PAID)", r"value\.value"),
         ("self.rows = {}", r"clear\(\) and update\(\)"),
         ("self.cancel(7)", "the bytes that after"),
         ("self.rows.update(dict.fromkeys(range(1001)))", "in parts"),
@@ -107,7 +107,3 @@ def test_a_test_chooses_the_unix_time_and_advances_it(machine):
     plain = machine("return self.now_ms, self.unix_ms", unix_ms=1_700_000_000_000)
     plain.advance(2)
     assert plain.call("run") == [2000, 1_700_000_002_000]
-
-
-def test_a_class_may_have_its_own_attribute_unix_ms(machine):
-    assert machine("self.unix_ms = 5", "return self.unix_ms").call("run") == 5

@@ -33,7 +33,7 @@ class Album:
 
 
 async def call_machine(*arguments: Any) -> None:
-    encode_arguments(arguments)
+    encode_arguments(arguments, {})
 
 
 def put(value: Any, **options: Any) -> Callable[[Openers, str], Awaitable[Any]]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from copy import copy
+from copy import copy, deepcopy
 from dataclasses import dataclass
 
 import msgspec
@@ -84,16 +84,99 @@ each_kind = pytest.mark.parametrize("kind", [Order, OrderModel, OrderStruct])
 
 
 @each_kind
-def test_unknown_fields_follow_the_objects_that_a_command_changes(kind):
+def test_unknown_fields_stay_with_their_records(kind):
     def edit(shop):
         order = shop.orders[1]
         order.paid = True
-        order.lines[1].count = 5
-        order.lines[0] = type(order.lines[0])(count=1)
+        order.by_shelf[7].count = order.lines[1].count = 5
         order.lines.reverse()
 
-    lines = [{"count": 5, "colour": "blue"}, {"count": 1}]
-    assert change(kind, NEWER, edit) == [NEWER | {"paid": True, "lines": lines}]
+    changed = {
+        "paid": True,
+        "lines": [{"count": 5, "colour": "blue"}, LINES[0]],
+        "by_shelf": {"7": {"count": 5, "colour": "green"}},
+    }
+    assert change(kind, NEWER, edit) == [NEWER | changed]
+
+
+@each_kind
+def test_an_object_keeps_its_unknown_fields_wherever_it_moves(kind):
+    def edit(shop):
+        order = shop.orders[1]
+        order.by_shelf[7], order.lines[0] = order.lines[0], order.by_shelf[7]
+        shop.archive[1] = kind(paid=True, lines=[order.lines.pop()], by_shelf={})
+
+    assert change(kind, NEWER, edit) == [
+        NEWER | {"lines": [NEWER["by_shelf"]["7"]], "by_shelf": {"7": LINES[0]}},
+        {"paid": True, "lines": LINES[1:], "by_shelf": {}},
+    ]
+
+
+def replace_an_item(shop):
+    shop.orders[1].lines[1] = type(shop.orders[1].lines[1])(count=5)
+
+
+def archive_a_copy(shop):
+    shop.archive[1] = deepcopy(shop.orders.pop(1))
+
+
+def shelve_a_copy(shop):
+    shop.orders[1].by_shelf[8] = copy(shop.orders[1].by_shelf.pop(7))
+
+
+@each_kind
+@pytest.mark.parametrize("edit", [replace_an_item, archive_a_copy, shelve_a_copy])
+def test_a_command_fails_if_a_copy_could_lose_unknown_fields(kind, edit):
+    with pytest.raises(quorate.QuorateError, match="delete their row, and assign a deep copy"):
+        change(kind, NEWER, edit)
+
+
+@each_kind
+def test_a_deep_copy_in_the_place_of_its_deleted_row_drops_unknown_fields(kind):
+    def edit(shop):
+        shop.orders[1] = deepcopy(shop.orders.pop(1))
+
+    lines, by_shelf = [{"count": 1}, {"count": 2}], {"7": {"count": 3}}
+    assert change(kind, NEWER, edit) == [{"paid": False, "lines": lines, "by_shelf": by_shelf}]
+
+
+class Sorted(OrderModel):
+    @pydantic.field_validator("lines")
+    @classmethod
+    def sort(cls, lines):
+        return sorted(lines, key=lambda line: -line.count)
+
+
+class Filtered(OrderModel):
+    @pydantic.field_validator("lines")
+    @classmethod
+    def keep_large(cls, lines):
+        return [line for line in lines if line.count > 1]
+
+
+@pytest.mark.parametrize(("kind", "kept"), [(Sorted, LINES[::-1]), (Filtered, LINES[1:])])
+def test_items_that_a_validator_moves_never_get_other_unknown_fields(kind, kept):
+    def edit(shop):
+        shop.orders[1].paid = True
+
+    assert change(kind, NEWER | {"lines": kept}, edit) == [NEWER | {"paid": True, "lines": kept}]
+    with pytest.raises(quorate.QuorateError, match="could lose them"):
+        change(kind, NEWER, edit)
+
+
+@dataclass
+class Summed:
+    counts: list[int]
+
+    def __post_init__(self):
+        self.total, self.guard = sum(self.counts), object()
+
+
+def test_an_attribute_that_the_class_computes_fails_a_command_only_if_that_sets_it():
+    row = {"counts": [1]}
+    assert change(Summed, row, lambda shop: shop.orders[1].counts.append(2)) == [{"counts": [1, 2]}]
+    with pytest.raises(quorate.QuorateError, match=r"total.* would be lost"):
+        change(Summed, row, lambda shop: setattr(shop.orders[1], "total", 9))
 
 
 @each_kind
@@ -137,6 +220,10 @@ class Renamed(msgspec.Struct, rename="upper", tag="renamed"):
     count: int
 
 
+class Aliased(pydantic.BaseModel):
+    count: int = pydantic.Field(validation_alias=pydantic.AliasChoices("number", "n"))
+
+
 class InCents(pydantic.BaseModel):
     count: int
 
@@ -152,6 +239,7 @@ class InCents(pydantic.BaseModel):
         (Counted, {"count": 1, "colour": "red"}, {"count": 5, "colour": "red"}),
         (Packed, ["packed", 1, "red", "big"], ["packed", 5, "red", "big"]),
         (Renamed, {"type": "renamed", "COUNT": 1, "X": 2}, {"type": "renamed", "COUNT": 5, "X": 2}),
+        (Aliased, {"n": 1, "colour": "red"}, {"count": 5, "colour": "red"}),
         (InCents, {"euros": 1, "colour": "red"}, {"count": 5, "colour": "red"}),
     ],
 )

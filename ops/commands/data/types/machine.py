@@ -48,6 +48,8 @@ async def call(machine: Machine, command: str, /, *arguments: MethodArgument) ->
     arguments
         Its arguments: JSON if they parse as JSON, else text.
     """
+    await machine.exists()  # The client learns the cluster's feature level.
+    machine._check_arguments()
     return answer_with(name=machine.name, value=await machine.call(command, *arguments))
 
 
@@ -66,6 +68,7 @@ async def ask(machine: Machine, query: str, /, *arguments: MethodArgument) -> An
     """
     if not await machine.exists():
         return None
+    machine._check_arguments()
     return answer_with(name=machine.name, value=await machine.ask(query, *arguments))
 
 

@@ -135,6 +135,7 @@ OF_NAMES: Final = {
     "LIST": READ,
     "IS_ABSENT": READ,
     "LIST_MARKS": READ,
+    "ASK_NEW": READ,
     "RAISE_MARK": WRITE,
 }
 WITH_CALLS: Final = {
@@ -380,6 +381,7 @@ def test_operations_on_names_need_the_right_for_the_name(users: Users, user: str
         "LIST": ["", "", "", 100, 0],
         "IS_ABSENT": ["", name, type_],
         "LIST_MARKS": ["", "", b""],
+        "ASK_NEW": ["", name, "Tally", 1, "total"],
         "RAISE_MARK": ["", name, type_, 1],
     }
     described = OPERATIONS[Type.CATALOG]

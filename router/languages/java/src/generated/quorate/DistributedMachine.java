@@ -10,14 +10,15 @@ import java.util.concurrent.CompletableFuture;
  *
  * <p><code>kind</code> is the class or its name. A plain name means version 1; <code>"Seats:2"</code>
  * selects version 2. The nodes must have loaded the class: <code>quorate serve --machine
- * MODULE</code>. The first call creates the machine. If <code>kind</code> has a higher version than
- * the machine, the first command upgrades the machine, provided that all nodes have loaded that
- * version. Without <code>kind</code>, calls use the machine's current class and version.
+ * MODULE</code>. The first command creates the machine. If <code>kind</code> has a higher version
+ * than the machine, the first command upgrades it, provided that all nodes have loaded that version.
+ * Without <code>kind</code>, calls use the machine's current class and version.
  *
  * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
  * the session lives, a command takes effect exactly once, however often the client has to send it.
- * <code>CommandRefusedException</code> has the reason that the machine gave. <code>read</code> sets
- * the consistency level of a query; the default is the handle's.
+ * <code>CommandRefusedException</code> has the reason that the machine gave. Its subclass
+ * <code>CallMismatchException</code> says that the class lacks the method, or that the arguments do
+ * not fit. <code>read</code> sets the consistency level of a query; the default is the handle's.
  */
 public final class DistributedMachine<K, V> {
     private final Codec<K> k;
@@ -40,7 +41,8 @@ public final class DistributedMachine<K, V> {
     }
 
     /**
-     * Returns the result of the query with this name, or nothing if the machine does not exist. Throws
+     * Returns the result of the query with this name. Before the machine's first command, the query runs
+     * on empty tables; without <code>kind</code>, the result is then nothing. Throws
      * UpgradeNeededException if the machine runs an older version than <code>kind</code>. With
      * <code>autoUpgrade</code>, the call upgrades the machine instead of raising, which needs the right
      * to write.
@@ -176,7 +178,8 @@ public final class DistributedMachine<K, V> {
         }
 
         /**
-         * Returns the result of the query with this name, or nothing if the machine does not exist. Throws
+         * Returns the result of the query with this name. Before the machine's first command, the query runs
+         * on empty tables; without <code>kind</code>, the result is then nothing. Throws
          * UpgradeNeededException if the machine runs an older version than <code>kind</code>. With
          * <code>autoUpgrade</code>, the call upgrades the machine instead of raising, which needs the right
          * to write.
@@ -289,7 +292,8 @@ public final class DistributedMachine<K, V> {
         }
 
         /**
-         * Returns the result of the query with this name, or nothing if the machine does not exist. Throws
+         * Returns the result of the query with this name. Before the machine's first command, the query runs
+         * on empty tables; without <code>kind</code>, the result is then nothing. Throws
          * UpgradeNeededException if the machine runs an older version than <code>kind</code>. With
          * <code>autoUpgrade</code>, the call upgrades the machine instead of raising, which needs the right
          * to write.

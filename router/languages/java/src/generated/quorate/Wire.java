@@ -78,6 +78,7 @@ final class Wire {
         return switch (kind) {
             case "BadPosition" -> new BadPositionException(message, retry);
             case "BrokenBarrier" -> new BrokenBarrierException(message, retry);
+            case "CallMismatch" -> new CallMismatchException(message, retry);
             case "ClientClosed" -> new ClientClosedException(message, retry);
             case "ClusterMismatch" -> new ClusterMismatchException(message, retry);
             case "CommandRefused" -> new CommandRefusedException(message, retry);
