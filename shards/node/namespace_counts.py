@@ -219,7 +219,7 @@ async def _read_size(handle: Any) -> int:
     """Returns the number of entries or elements that a primitive stores."""
     if isinstance(handle, WorkQueue):  # A work queue's size() leaves out the dead letters.
         stats = await handle.stats()
-        return stats.ready + stats.delayed + stats.assigned + stats.dead
+        return stats.ready + stats.delayed + stats.blocked + stats.assigned + stats.dead
     return int(await handle.size()) if hasattr(handle, "size") else 0
 
 

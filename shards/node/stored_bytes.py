@@ -22,6 +22,7 @@ from quorate.primitives.host.rows.layout import TARGET, prefix_end
 from quorate.primitives.registry import machines
 from quorate.primitives.types.kv.machine_leases import LEASES
 from quorate.primitives.types.log.machine import CONSUMERS
+from quorate.primitives.types.work_queue.machine_tasks import LANE_LIMITS, OUTCOMES
 from quorate.primitives.wire.ids import GroupId, PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.records import U64
 from quorate.router.slots import slot_of_partition
@@ -42,11 +43,12 @@ _EVENTLESS_TABLES: Final[Mapping[str, tuple[int, ...]]] = {
     **dict.fromkeys(
         ("map", "sorted_map", "set", "sorted_set", "counter_map", "multimap", "list", "tree"), ()
     ),
-    **dict.fromkeys(("queue", "work_queue"), ()),
+    "queue": (),
+    "work_queue": (LANE_LIMITS, OUTCOMES),
     **dict.fromkeys(("kv", "etcd"), (LEASES,)),
     "log": (CONSUMERS,),
 }
-"""Maps each primitive type that can be large to the tables that can grow without a watch event. Those tables
+"""Maps each primitive type that can be large to the tables that change without a watch event. Those tables
 are read at each count. The type's other rows are read again only after an event. A type that is missing here
 is read in full at each count."""
 

@@ -20,6 +20,7 @@ from quorate.shards.replica.system.quotas import QuotaKind
 from tests.fuzz.wrong_fields import KEY, right
 from tests.helpers.etcd_key_space import ALL, KeySpace
 from tests.helpers.local_group import Group, config_of
+from tests.helpers.work_queues import Pair
 
 
 class Node:
@@ -75,6 +76,17 @@ async def test_leases_count_although_they_have_no_events() -> None:
     sizes = [await node.size() for _ in range(3)]
     space.done(Op.GRANT, 7, 60)
     assert await node.size() > sizes[-1]
+
+
+async def test_results_stop_counting_when_they_expire() -> None:
+    pair = Pair()
+    await pair.queue.submit("task", keep_result=60)
+    await (await pair.queue.take()).complete(bytes(10_000))
+    node = Node(SimpleNamespace(group=pair.group, id=pair.queue._ref.last.primitive))
+    assert await node.size() > 10_000
+    pair.pass_time(0)
+    pair.pass_time(60)
+    assert await node.size() < 1000
 
 
 @pytest.mark.parametrize("type_", [type_ for type_ in OPERATIONS if type_ > Type.SYSTEM], ids=NAMES.get)
