@@ -7,11 +7,12 @@ from collections.abc import Callable
 from contextvars import Context, copy_context
 from functools import partial
 from inspect import isawaitable
+from math import inf
 from typing import Any
 
 import trio
 
-from quorate.primitives.types.work_queue.handle_serving import check_functions
+from quorate.primitives.types.work_queue.handle_serving import check_functions, return_tasks
 from quorate.primitives.wire.durations import Duration
 from quorate.router.blocking.blocks import Block
 from quorate.router.blocking.calls import Call
@@ -54,7 +55,8 @@ class Serving(Remote):
 
     async def _handle_in_thread(self, handler: Callable[[Any], object], context: Context, inner: Any) -> Any:
         """A thread cannot be cancelled. So a cancellation only marks the task as lost, and the worker keeps
-        the task until the handler has ended or the session is over."""
+        the task until the handler has ended or the session is over. It keeps a removed task for at most the
+        session timeout, as a ``with`` block does."""
         thread, ended, outcomes = self._thread, trio.Event(), []
         block = Block(thread, inner)  # The worker has entered the task already. This only reports its loss.
 
@@ -75,7 +77,12 @@ class Serving(Remote):
             await ended.wait()
         except trio.Cancelled:
             block.mark_lost()
+            let_go_at = inf
             while not ended.is_set() and thread.tasks is not None:
+                if inner._is_removed and not inner._released:
+                    let_go_at = min(let_go_at, trio.current_time() + thread.session_timeout)
+                    if trio.current_time() >= let_go_at:
+                        await return_tasks([inner])
                 with trio.move_on_after(CHECK_SECONDS, shield=True):
                     await ended.wait()
             raise

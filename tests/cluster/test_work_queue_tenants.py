@@ -4,6 +4,7 @@ export, and through gRPC."""
 from __future__ import annotations
 
 import json
+import threading
 from functools import partial
 
 import anyio
@@ -59,6 +60,22 @@ def test_a_thread_loses_a_removed_task_and_has_it_until_it_leaves_the_block(node
         with pytest.raises(quorate.NotApplied):
             client.transact(quorate.step(task.complete))
         assert jobs.take(timeout=GUARD_S).complete("done") and jobs.result(last) == "done"
+
+
+def test_the_blocking_serve_lets_go_of_a_removed_task_whose_thread_is_stuck(node) -> None:
+    with quorate.blocking.connect(node.url, namespace="stuck", session_timeout=3) as client:
+        jobs, stop, handled = client.work_queue("jobs"), threading.Event(), []
+        jobs.submit_many(["stuck", "next"], sequence="s")
+
+        def handle(task) -> None:
+            if task.value == "stuck":
+                jobs.remove(task.id)
+                stop.wait(GUARD_S)
+            handled.append(task.value)
+            stop.set()
+
+        jobs.serve(handle, concurrency=2, until=stop.wait)
+        assert handled == ["next", "stuck"]
 
 
 def test_the_shell_manages_lanes_and_an_export_keeps_everything(node, run, tmp_path) -> None:

@@ -316,7 +316,8 @@ class Server(Generic[V]):
         except Interrupted:
             pass  # The block has returned the task, and the worker is ending.
         except Exception as error:
-            self._port._warn(f"{task!r} has failed:\n{''.join(format_exception(error)).rstrip()}")
+            if not (task._is_removed and isinstance(error, SessionLost)):  # A removal is no failure.
+                self._port._warn(f"{task!r} has failed:\n{''.join(format_exception(error)).rstrip()}")
         self._free += 1
         end, mean = perf_counter(), self._task_seconds
         # A single slow task, or a pause of the process, must not shrink the batches.
