@@ -82,8 +82,8 @@ func countSent(c *Client) (n int) {
 	return n
 }
 
-// outlast waits for a grant's current remaining time, and checks that the grant has been renewed by then.
-func outlast(t *testing.T, l *Lease) {
+// outlastGrant waits for a grant's current remaining time, and checks that the grant has been renewed by then.
+func outlastGrant(t *testing.T, l *Lease) {
 	t.Helper()
 	pause(l.Context(), l.Remaining())
 	is(t, l.Err(), nil)
@@ -96,7 +96,7 @@ func TestALeaderKeepsItsTermAndAWorkerItsTask(t *testing.T) {
 		term, task := must(election.Stand(ctx)), must(jobs.Take(ctx))
 		before := must(election.Leadership(ctx))
 		fail()
-		outlast(t, &term.Lease)
+		outlastGrant(t, &term.Lease)
 		same(t, must(election.Leadership(ctx)), before)
 		is(t, task.Err(), nil)
 		same(t, []bool{must(term.Check(ctx)), must(task.Complete(ctx)), must(term.Resign(ctx))}, []bool{true, true, true})
@@ -346,7 +346,7 @@ func TestOneHostNameWithSeveralAddressesFailsOver(t *testing.T) {
 	grant, node := must(c.Lock("lock").Acquire(ctx)), nodes[c.link.latest.Load().connection.endpoint.resolved]
 	order(node, "freeze")
 	same(t, must(grant.Check(ctx)), true)
-	outlast(t, &grant.Lease)
+	outlastGrant(t, &grant.Lease)
 	order(node, "thaw")
 }
 
