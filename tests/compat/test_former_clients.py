@@ -20,7 +20,7 @@ from tests.languages.jvm import class_path, java, needs_java
 pytestmark = [pytest.mark.cluster, pytest.mark.long("languages")]
 PROGRAMS = Path(__file__).with_name("clients")
 REMOVED = re.compile(
-    r"Semaphore.* [Rr]esize\(| [Ee]arlierForms\b|quorate\.TaskInfo: +public quorate\.TaskInfo\("
+    r"Semaphore.* [Rr]esize\(| [Ee]arlierForms\b|quorate\.(TaskInfo|WorkStats): +public quorate\.\1\("
     r"|HeldLocks struct \{ Token |quorate\.Held(Locks)?: .* token\(\)"
 )
 """The declarations whose removal the changelog announces."""
