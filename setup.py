@@ -33,6 +33,8 @@ INTERPRETED = {
     "quorate/primitives/types/machine/tables.py": "users pass it values of any type",
     "quorate/primitives/types/machine/annotations.py": "it inspects users' classes",
     "quorate/primitives/types/machine/attributes.py": "it inspects users' classes",
+    "quorate/primitives/types/machine/field_notes.py": "it inspects users' classes",
+    "quorate/primitives/types/machine/unset_fields.py": "it inspects users' classes",
     "quorate/primitives/types/machine/handle_calls.py": "it inspects users' classes",
     "quorate/primitives/types/machine/kept_fields.py": "it inspects users' classes",
     "quorate/primitives/types/machine/parameters.py": "it inspects users' classes",

@@ -33,8 +33,8 @@ from __future__ import annotations
 
 import dataclasses
 import sys
-from collections import OrderedDict
-from collections.abc import Callable, ItemsView, KeysView, Mapping, ValuesView
+from collections import OrderedDict, deque
+from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, ValuesView
 from contextlib import suppress
 from copy import copy
 from datetime import UTC, date, datetime, time, timedelta
@@ -44,7 +44,7 @@ from functools import lru_cache, partial
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
 from itertools import islice
 from pathlib import PurePath
-from typing import Any, Final, Literal, NamedTuple, get_args, get_origin, get_type_hints
+from typing import Any, Final, NamedTuple, get_args, get_type_hints
 from uuid import UUID
 
 import msgspec
@@ -66,6 +66,9 @@ from quorate.primitives.wire.unreadable import Unreadable
 
 Path = tuple[object, ...]
 """The fields and indexes that lead to a part of a value."""
+
+UNSET_KEY: Final = "\0unset"
+"""In a model that is an argument of a state machine's method, this key lists the fields that were not set."""
 
 _SCALARS: Final = frozenset((type(None), bool, int, str, bytes))
 """Types whose values have exactly one stored form."""
@@ -98,8 +101,12 @@ class _Form(NamedTuple):
     then need their aliases."""
     extent: Extent | None = None
     """Stops the conversion of a value that is far too large."""
-    omits_unset: bool = False
-    """Whether a model leaves out the fields that were not set, and still have their defaults."""
+    marks_unset: bool = False
+    """Whether a model lists the fields that were not set, under ``UNSET_KEY``."""
+    omits_none: bool = False
+    """Whether a model leaves out the fields that were not set and are None, which their types may refuse."""
+    repeats_aliases: bool = False
+    """Whether a model has each field under all its names, for a reader with an older class."""
 
 
 _UNCHANGED_FORM: Final = _Form(is_normal=False, is_sorted=False)
@@ -356,14 +363,17 @@ def to_plain_form(value: Any) -> Any:
     return _to_stored(value, (), _Form(False, False, is_sent=True, extent=Extent()))
 
 
-def to_faithful_form(codec: Codec, value: Any) -> Any:
-    """Returns a plain form that ``codec`` reads as ``value``, with the same fields of models set. Raises
+def to_faithful_form(codec: Codec, value: Any, *, is_result: bool) -> Any:
+    """Returns a plain form of a state machine's argument or result that ``codec`` reads as ``value``. Raises
     TypeError if it would read another value, such as another member of a union. Raises TooLarge."""
-    problem = ""
-    for omits_unset in (True, False):  # A union may need all fields to choose its member.
-        plain = _to_stored(value, (), _Form(False, False, True, Extent(), omits_unset))
-        decoded = codec.read(encode_value(plain))
-        if isinstance(decoded, Unreadable):
+    problem, full = "", _Form(False, False, is_sent=True, marks_unset=not is_result)
+    forms = [full, full._replace(omits_none=True)]
+    for form in [full._replace(repeats_aliases=True), *forms] if is_result else forms:
+        plain = _to_stored(value, (), form._replace(extent=Extent()))
+        data = encode_value(plain)
+        if UNSET_KEY.encode() in data and list(take_unset_names(unmarked := decode_value(data))):
+            data = encode_value(unmarked)
+        if isinstance(decoded := codec.read(data), Unreadable):
             problem = decoded.reason
         else:
             is_sequence = type(value) is tuple and type(decoded) is list
@@ -371,6 +381,26 @@ def to_faithful_form(codec: Codec, value: Any) -> Any:
         if not problem:
             return plain
     raise TypeError(problem)
+
+
+def take_unset_names(form: Any) -> Iterator[tuple[dict[str, Any], list[str]]]:
+    """Removes each ``UNSET_KEY`` from a plain form. Yields its record, and the fields that it has listed."""
+    if type(form) is dict and type(form.get(UNSET_KEY)) is list:
+        names = form.pop(UNSET_KEY)
+        yield form, [name for name in form if name in names]
+    if type(form) in (dict, list):
+        for part in form.values() if type(form) is dict else form:
+            yield from take_unset_names(part)
+
+
+def find_records(value: Any) -> Iterator[Any]:
+    """Yields each record in a value."""
+    kind: type = type(value)
+    if field_names(kind) is not None:
+        yield value
+    for part in value if isinstance(value, list | tuple | deque) else (_get_parts(value) or {}).values():
+        if type(part) not in _SCALARS:
+            yield from find_records(part)
 
 
 def check_models(value: Any) -> None:
@@ -519,19 +549,28 @@ def _with_sorted_fields(value: Any, dump: Any, form: _Form) -> Any:
         return {key: _with_sorted_fields(value.get(key), part, form) for key, part in dump.items()}
     fields = fields_of(value) or {}
     names = sorted(dump) if dump.keys() <= fields.keys() else list(dump)
-    if form.omits_unset and _is_model(type(value)):
-        names = [name for name in names if not _is_unset(value, name, fields)]
+    is_call = (form.marks_unset or form.omits_none) and _is_model(type(value))
+    unset = [name for name in names if name not in value.model_fields_set] if is_call else []
+    if form.omits_none:
+        names = [name for name in names if name not in unset or dump[name] is not None]
     parts = {name: _with_sorted_fields(fields.get(name), dump[name], form) for name in names}
-    return _with_aliases(type(value), parts) if form.is_sent else parts
+    if not form.is_sent:
+        return parts
+    sent = _with_aliases(type(value), parts)
+    if form.marks_unset and unset:
+        return sent | {UNSET_KEY: list(_with_aliases(type(value), dict.fromkeys(unset)))}
+    return _repeat_under_aliases(type(value), parts) | sent if form.repeats_aliases else sent
 
 
-def _is_unset(model: Any, name: str, fields: dict[str, Any]) -> bool:
-    """Whether reading would give a model's field its value anyway. A literal may be the tag of a union."""
-    field = type(model).model_fields.get(name)
-    if field is None or name in model.model_fields_set or get_origin(field.annotation) is Literal:
-        return False
-    options = {"validated_data": fields} if getattr(field, "default_factory_takes_validated_data", 0) else {}
-    return bool(fields.get(name) == field.get_default(call_default_factory=True, **options))
+def _repeat_under_aliases(kind: Any, parts: dict[str, Any]) -> dict[str, Any]:
+    fields = getattr(kind, "__pydantic_fields__", {})
+    aliases = {name: fields[name].validation_alias for name in parts.keys() & fields.keys()}
+    return {
+        choice: parts[name]
+        for name, alias in aliases.items()
+        for choice in getattr(alias, "choices", [alias])
+        if type(choice) is str
+    }
 
 
 def _with_aliases(kind: Any, parts: dict[str, Any]) -> dict[str, Any]:

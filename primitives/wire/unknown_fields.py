@@ -11,7 +11,7 @@ The rule:
   then. So is any change of a set that has unknown fields, except emptying it, and any update of a list that a
   validator has reordered or filtered.
 - A class may use a field without declaring it, as when a validator converts an old format. Such a field is
-  dropped, because it would undo the update.
+  dropped: it is outdated, or would undo the update.
 """
 
 from __future__ import annotations
@@ -65,17 +65,13 @@ class Origins(dict[int, tuple[Any, Part]]):
     """Maps the id of each object that a program was given to that object, and to the stored part that it was
     decoded from. Only values with unknown fields are noted."""
 
-    def note(self, read: Callable[[bytes], Any], value: Any, stored: bytes) -> Part | None:
-        """Notes the objects within ``value``, which ``read`` has just made of ``stored``. Returns the value
-        as it is now, or None if it has no unknown fields."""
-        form = decode_value(stored)
-        if not _has_unknown(Part(value, form)):
-            return None
-        original = Part(read(stored), form)
-        self._add(value, original)
-        return original
+    def __init__(self) -> None:
+        super().__init__()
+        self.foreign: Final[set[int]] = set()
+        """The ids of the records that came from elsewhere, and so are no copies of stored ones."""
 
-    def _add(self, value: Any, original: Part) -> None:
+    def note(self, value: Any, original: Part) -> None:
+        """Notes the objects within ``value``. ``original`` is another reading of the same bytes."""
         live, original = _unwrap(Part(value, original.form)), _unwrap(original)
         if type(live.form) not in _NESTED:
             return
@@ -84,12 +80,7 @@ class Origins(dict[int, tuple[Any, Part]]):
             originals = _split(original)[0]
             for name, part in _split(live)[0].items():
                 if name in originals:
-                    self._add(part.value, originals[name])
-
-    @staticmethod
-    def list_records(original: Part | None) -> Iterator[Part]:
-        """Yields the records with unknown fields in a result of :meth:`note`."""
-        return (record for record, _ in (() if original is None else _list_unknown(original)))
+                    self.note(part.value, originals[name])
 
 
 class _Update(NamedTuple):
@@ -99,18 +90,63 @@ class _Update(NamedTuple):
 
 
 def read_part(read: Callable[[bytes], Any], stored: bytes) -> Part:
-    """Decodes a value both as an object and in its stored form."""
-    return Part(read(stored), decode_value(stored))
+    """Decodes a value both as an object and in its stored form. That form lacks the fields that a validator
+    has converted."""
+    whole = Part(read(stored), decode_value(stored))
+    if groups := _group_unknown(whole):
+        identity = _identify(whole.value)
+        others = {name: _read_without(read, whole.form, records, name) for name, records in groups.items()}
+        # A default may be random. It may also be the time, so this reading comes last.
+        is_steady = _identify(read(stored)) == identity
+        for name, other in others.items():
+            if isinstance(other, Unreadable) or (is_steady and _identify(other) != identity):
+                for record in groups[name]:
+                    del record[name]
+    return whole
+
+
+def _group_unknown(whole: Part) -> dict[str, list[dict[str, Any]]]:
+    """Maps the name of each unknown field to the stored records that have it."""
+    groups: dict[str, list[dict[str, Any]]] = {}
+    for record, unknown in list_records(whole):
+        for name in unknown:
+            groups.setdefault(name, []).append(record.form)
+    return groups
+
+
+def _read_without(read: Callable[[bytes], Any], form: Any, records: list[dict[str, Any]], name: str) -> Any:
+    contents = [record.pop(name) for record in records]
+    value = read(encode_value(form))
+    for record, content in zip(records, contents, strict=True):
+        record[name] = content
+    return value
+
+
+def list_records(part: Part) -> Iterator[tuple[Part, dict[str, Any]]]:
+    """Yields each record that is stored as a dict, with its unknown fields. It does not look into sets."""
+    if type(part.form) in _NESTED:
+        part = _unwrap(part)
+        known, unknown = _split(part)
+        kind: type = type(part.value)
+        if type(part.form) is dict and (unknown or field_names(kind) is not None):
+            yield part, unknown
+        for inner in known.values():
+            yield from list_records(inner)
+
+
+def list_incomplete(part: Part) -> Iterator[Part]:
+    """Yields the records that have unknown fields, or the sets around them."""
+    return (record for record, _ in _list_unknown(part))
 
 
 def keep_unknown_fields(read: Callable[[bytes], Any], stored: bytes, update: bytes) -> bytes:
     """Returns the encoded value ``update``, with the unknown fields of the value that it replaces. ``read``
     decodes the bytes of both. Raises TypeError if a field's place is in doubt, or TooLarge."""
     old_value = read(stored)
-    if isinstance(old_value, Unreadable) or not _has_unknown(old := Part(old_value, decode_value(stored))):
+    if isinstance(old_value, Unreadable) or not has_unknown(Part(old_value, decode_value(stored))):
         return update
     remedy = "use the newer class, or replace the whole value with a plain put or set"
-    return add_unknown_fields(read, old, read(update), update, Origins(), Moves(), remedy)
+    return add_unknown_fields(read, read_part(read, stored), read(update), update, Origins(), Moves(), remedy)
 
 
 def add_unknown_fields(
@@ -146,25 +182,20 @@ def add_unknown_fields(
 def find_ignored_field(read: Callable[[bytes], Any], value: Any, plain: Any) -> str:
     """Returns the quoted name of a field of ``plain`` that has no effect on ``value``, which ``read`` has
     made of it. Returns an empty string if there is none."""
-    if not _has_unknown(Part(value, plain)):
+    if not has_unknown(Part(value, plain)):
         return ""
     whole = Part(value, decode_value(encode_value(plain)))
-    groups: dict[Any, list[Any]] = {}
     for (_, record), name in _list_unknown(whole):
         if type(record) is not dict:
             return repr(name)
-        groups.setdefault(name, []).append(record)
     identity = _identify(value)
-    for name, records in groups.items():
-        contents = [record.pop(name) for record in records]
-        if _identify(read(encode_value(whole.form))) == identity:
+    for name, records in _group_unknown(whole).items():
+        if _identify(_read_without(read, whole.form, records, name)) == identity:
             return repr(name)
-        for record, content in zip(records, contents, strict=True):
-            record[name] = content
     return ""
 
 
-def _has_unknown(part: Part) -> bool:
+def has_unknown(part: Part) -> bool:
     return type(part.form) in _NESTED and next(_list_unknown(part), None) is not None
 
 
@@ -192,11 +223,17 @@ def _place_fields(old: Part | None, new: Part, path: Path, update: _Update) -> I
     if old is None or type(old.form) is not type(new.form) or type(old.value) is not type(new.value):
         if update.origins:  # It may contain objects that have moved here.
             kind: type = type(new.value)
-            if field_names(kind) is not None:
+            if field_names(kind) is not None and id(new.value) not in update.origins.foreign:
                 update.moves.new_kinds.add(kind)
             for name, part in _split(new)[0].items():
                 yield from _place_fields(None, part, (*path, name), update)
         return
+    is_foreign = id(new.value) in update.origins.foreign
+    if is_foreign and has_unknown(old) and _identify(old.value) != _identify(new.value):
+        raise TypeError(
+            f"an argument replaces {describe_path(path)}, which has stored fields that its class does not "
+            "declare: use the newer class, or set the stored record's fields, or delete the row first"
+        )
     update.moves.kept.add(id(old.form))
     if isinstance(old.value, set | frozenset):
         if new.value and _list_set_fields(old):
@@ -206,10 +243,10 @@ def _place_fields(old: Part | None, new: Part, path: Path, update: _Update) -> I
         return
     (old_parts, unknown), (new_parts, _) = _split(old), _split(new)
     if type(old.value) in _SEQUENCES:
-        has_unknown = any(map(_has_unknown, old_parts.values()))
-        if has_unknown and not _is_as_stored(old):
+        has_any = any(map(has_unknown, old_parts.values()))
+        if has_any and not _is_as_stored(old):
             raise _doubt_error(path, update)
-        if has_unknown or update.origins:
+        if has_any or update.origins:
             yield from _place_in_items(old_parts, new_parts, path, update)
         return
     for name, content in unknown.items():
@@ -241,8 +278,8 @@ def _place_in_items(
     for identity, gone in unmatched.items():
         # Of items that differ only in unknown fields, nothing tells which ones were removed.
         lookalikes = [*gone, *matches[identity]] if gone and identity in matches else []
-        if (has_new_item and any(map(_has_unknown, gone))) or (
-            any(map(_has_unknown, lookalikes)) and any(one.form != gone[0].form for one in lookalikes)
+        if (has_new_item and any(map(has_unknown, gone))) or (
+            any(map(has_unknown, lookalikes)) and any(one.form != gone[0].form for one in lookalikes)
         ):
             raise _doubt_error(path, update)
 
@@ -284,7 +321,7 @@ def _split(part: Part) -> tuple[dict[Any, Part], dict[Any, Any]]:
     if isinstance(value, list | tuple | deque):
         return dict(enumerate(map(Part, value, form))) if type(form) is list else {}, {}
     kind: Any = type(value)
-    names = _map_stored_names(kind)
+    names = map_stored_names(kind)
     if names is None or (type(form) is list) != (0 in names):
         return {}, {}
     fields = fields_of(value) or {}
@@ -299,7 +336,7 @@ def _split(part: Part) -> tuple[dict[Any, Part], dict[Any, Any]]:
 
 
 @lru_cache(maxsize=1024)
-def _map_stored_names(kind: Any) -> dict[Any, str] | None:
+def map_stored_names(kind: Any) -> dict[Any, str] | None:
     """Maps each name or index under which a record's field may be stored to the field's name. A struct's tag,
     and a dict that aliases point into, map to an empty string. Returns None if ``kind`` is no record."""
     names = field_names(kind)
@@ -333,7 +370,7 @@ def _list_set_fields(part: Part) -> set[Any]:
     def list_declared(value: Any) -> Iterator[Any]:
         fields = fields_of(value) or {}
         kind: Any = type(value)
-        yield from (*fields, *(_map_stored_names(kind) or ()))
+        yield from (*fields, *(map_stored_names(kind) or ()))
         for inner in value if isinstance(value, set | frozenset | tuple) else fields.values():
             yield from list_declared(inner)
 

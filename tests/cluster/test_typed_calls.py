@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 from datetime import datetime
 from decimal import Decimal
 from itertools import count
@@ -166,9 +167,17 @@ def test_a_result_that_would_not_come_back_equal_fails_its_command(ledger, how):
     assert ledger.ask(Ledger.state) == NEW
 
 
-def test_a_model_arrives_with_only_those_fields_set_that_reading_cannot_give(ledger):
+def test_a_model_arrives_with_the_senders_defaults_and_the_same_fields_set(ledger):
     patch = Patch(email=None)
-    assert ledger.ask(Ledger.list_set, patch) == (patch, ["email", "id", "kind"])
+    assert patch.pid == os.getpid()
+    assert ledger.ask(Ledger.list_set, patch) == (patch, ["email"])
+
+
+def test_a_literal_takes_only_its_values(ledger):
+    assert ledger.ask(Ledger.echo_side, "buy") == "buy" and ledger.ask(Ledger.echo_side, None) is None
+    for method in (Ledger.echo_side, "echo_side"):
+        with pytest.raises(quorate.CallMismatch, match=r"cannot take this side.*Buy"):
+            ledger.ask(method, "Buy")
 
 
 @pytest.mark.parametrize("method", [Other.state, Ledger.refund, None])

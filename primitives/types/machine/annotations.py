@@ -35,7 +35,7 @@ def find_codec(method: Callable[..., Any], name: str) -> Codec | None:
     plain or missing. Raises TypeError if no value could be converted to it."""
     what = f"the annotation of {'the result' if name == 'return' else name} in {unwrap(method).__qualname__}"
     try:
-        if _is_plain(kind := _evaluate(method, name), ()):
+        if _is_plain(kind := _evaluate(method, name), ()) and not _is_choice(kind):
             return None
     except NameError as error:
         raise TypeError(f"{what} cannot be read: {error}; import or define it in the module") from error
@@ -67,6 +67,15 @@ def _evaluate(method: Callable[..., Any], name: str) -> Any:
     holder = SimpleNamespace(__annotations__={name: annotations[name]})
     type_variables = {one.__name__: one for one in function.__type_params__}
     return get_type_hints(holder, function.__globals__, type_variables, include_extras=True)[name]
+
+
+def _is_choice(kind: Any) -> bool:
+    """Whether a type only allows certain texts or numbers, and perhaps None."""
+    members = (
+        [one for one in get_args(kind) if one is not type(None)] if get_origin(kind) is Union else [kind]
+    )
+    values = get_args(members[0]) if len(members) == 1 and get_origin(members[0]) is Literal else ()
+    return bool(values) and all(type(value) in (str, int) for value in values)
 
 
 def _is_plain(kind: Any, outer_aliases: tuple[TypeAliasType, ...]) -> bool:

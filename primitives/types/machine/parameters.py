@@ -107,7 +107,7 @@ class Parameters:
     def _refuse_confusion(self, name: str, value: object) -> None:
         if type(value) in self._confusions.get(name, ()):
             if type(value) is str:
-                raise TypeError(f"cannot take the text {value[:50]!r} as {name}: in JSON, write 7 or false")
+                raise TypeError(f"cannot take the text {value[:50]!r} as {name}: pass a number or bool")
             raise TypeError(
                 f"""cannot take {value!r} as {name}, which is text: in a shell, write '"{value}"'"""
             )
@@ -133,7 +133,7 @@ class Parameters:
         from quorate.primitives.wire.typed_codec import to_faithful_form
 
         try:
-            return to_faithful_form(self._codecs[name], value)
+            return to_faithful_form(self._codecs[name], value, is_result=False)
         except TypeError as error:
             raise TypeError(f"cannot take this {name}, because {error}") from None
 
@@ -160,13 +160,15 @@ def to_plain_result(function: Callable[..., Any], result: Any) -> Any:
         return result
     from quorate.primitives.wire.typed_codec import to_faithful_form
 
-    return to_faithful_form(codec, result)
+    return to_faithful_form(codec, result, is_result=True)
 
 
 def _convert(codec: Codec, name: str, plain: Any) -> Any:
-    from quorate.primitives.wire.unknown_fields import find_ignored_field  # It loads msgspec.
+    # These load msgspec.
+    from quorate.primitives.types.machine.unset_fields import read_argument
+    from quorate.primitives.wire.unknown_fields import find_ignored_field
 
-    value = codec.read(encode_value(plain))
+    value, plain = read_argument(codec.read, plain)
     if isinstance(value, Unreadable):
         raise TypeError(f"cannot take this {name}, because {value.reason}") from value.__cause__
     if type(plain) in (dict, list) and (field := find_ignored_field(codec.read, value, plain)):

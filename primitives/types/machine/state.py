@@ -57,9 +57,12 @@ class Declaration:
             return Rows(self.name, view, context, reads, used)
         kept = machine._quorate_kept
         if kept is None:
-            from quorate.primitives.types.machine.kept_fields import KeptFields  # It loads msgspec.
+            # These load msgspec.
+            from quorate.primitives.types.machine.field_notes import FieldNotes
+            from quorate.primitives.types.machine.kept_fields import KeptFields
 
-            kept = vars(machine)["_quorate_kept"] = KeptFields()
+            kept = KeptFields(FieldNotes(view, context), () if reads else machine._quorate_arguments)
+            vars(machine)["_quorate_kept"] = kept
         return TypedRows(self.name, view, context, reads, used, self._codec, kept)
 
 

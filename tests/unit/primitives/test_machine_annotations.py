@@ -22,12 +22,13 @@ class Fields(TypedDict):
     count: int
 
 
-PLAIN = [Any, object, None, bytes, float | None, list, dict, Json, Many[str], Name, Literal["a", 1]]
+PLAIN = [Any, object, None, bytes, float | None, list, dict, Json, Many[str], Name, Literal[True]]
 PLAIN += [dict[Name, list[int]], Mapping[str, Any], Iterable[str], Sequence[float]]
 CONVERTED = [
     Decimal,
     datetime,
     Fields,
+    Literal["a", 1],
     Decimal | None,
     Many[Decimal],
     dict[int, int],
