@@ -14,16 +14,10 @@ import msgspec
 import msgspec.inspect
 
 from quorate.primitives.errors import TooLarge
-from quorate.primitives.replicated.interruption import uninterruptible
-from quorate.primitives.replicated.machine import Context, View
-from quorate.primitives.types.machine.tables import NAMES, NAMES_END
 from quorate.primitives.wire.codec import decode_value, encode_value
 from quorate.primitives.wire.typed_codec import to_plain_form
 from quorate.primitives.wire.unknown_fields import Part, list_records, map_stored_names
 
-NOTES_KEY: Final = NAMES_END + b"\0\x08"
-"""The row in ``NAMES`` that maps each record class's name to its ``Notes``. An export leaves it out. Lower
-keys belong to ``failures.py`` and ``host/effects/records.py``."""
 Notes = dict[str, list[Any]]
 """Maps a field's name to its encoded default, or None if that may vary, and to its sorted aliases."""
 _EMPTY_FACTORIES: Final = (dict, frozenset, list, set, tuple)
@@ -32,26 +26,21 @@ _EMPTY_FACTORIES: Final = (dict, frozenset, list, set, tuple)
 class FieldNotes:
     """One call's access to the notes of its state machine."""
 
-    def __init__(self, view: View, context: Callable[[], Context]) -> None:
-        self._view: Final = view
-        self._context: Final = context
+    def __init__(self, read: Callable[[], bytes | None], write: Callable[[bytes], None]) -> None:
+        """The functions access a row that maps each record class's name to its ``Notes``."""
+        self._read: Final = read
+        self._write: Final = write
 
     @cached_property
-    @uninterruptible
     def _row(self) -> bytes:
-        return self._view.view(NAMES).get(NOTES_KEY) or encode_value({})
+        return self._read() or encode_value({})
 
     def add(self, kinds: set[type]) -> None:
         """Notes the fields of these record classes."""
         for kind in kinds:
             if (row := _merge(self._row, kind)) != self._row:
-                self._store(row)
-
-    @uninterruptible
-    def _store(self, row: bytes) -> None:
-        self._context().allow_more_rows(1, 0)
-        self._context().table(NAMES).put(NOTES_KEY, row)
-        self._row = row
+                self._write(row)
+                self._row = row
 
     def rename_fields(self, value: Any, row: bytes) -> bytes | None:
         """Returns ``row`` with the names that the classes in ``value`` read, or None if it has those."""

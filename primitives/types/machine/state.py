@@ -2,20 +2,32 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, Self, overload
+from functools import partial
+from typing import Any, Final, Protocol, Self, overload
 
 from typing_extensions import TypeForm
 
 from quorate.primitives.public import publish
-from quorate.primitives.types.machine.tables import Rows, TypedRows
+from quorate.primitives.replicated.machine import Context, View
+from quorate.primitives.types.machine.tables import Rows, TypedRows, read_notes, write_notes
 from quorate.primitives.types.machine.values import encode_stored_value
 from quorate.primitives.wire.plain_codec import Codec
 
-if TYPE_CHECKING:
-    from quorate.primitives.types.machine.base import StateMachine
-
 _VALUE_KEY: Final = ""
 """A single value is the only row of a table with its name."""
+
+
+class _Machine(Protocol):
+    """The parts of a ``StateMachine`` that its declarations use."""
+
+    _view: View
+    _reads: bool
+    _quorate_tables: dict[tuple[str, Codec | None], Rows]
+    _quorate_rows: list[Any]
+    _quorate_kept: Any
+    _quorate_arguments: object
+
+    def _context(self) -> Context: ...
 
 
 class Declaration:
@@ -39,7 +51,7 @@ class Declaration:
         if self._owner in ("", owner.__name__):
             self.name, self._owner = name, owner.__name__
 
-    def _get_rows(self, machine: StateMachine) -> Rows:
+    def _get_rows(self, machine: _Machine) -> Rows:
         tables, key = machine._quorate_tables, (self.name, self._codec)
         if key not in tables:
             rows = self._open(machine)
@@ -51,7 +63,7 @@ class Declaration:
             tables[key] = rows
         return tables[key]
 
-    def _open(self, machine: StateMachine) -> Rows:
+    def _open(self, machine: _Machine) -> Rows:
         view, context, reads, used = machine._view, machine._context, machine._reads, machine._quorate_rows
         if self._codec is None:
             return Rows(self.name, view, context, reads, used)
@@ -61,7 +73,8 @@ class Declaration:
             from quorate.primitives.types.machine.field_notes import FieldNotes
             from quorate.primitives.types.machine.kept_fields import KeptFields
 
-            kept = KeptFields(FieldNotes(view, context), () if reads else machine._quorate_arguments)
+            notes = FieldNotes(partial(read_notes, view), partial(write_notes, context))
+            kept = KeptFields(notes, () if reads else machine._quorate_arguments)
             vars(machine)["_quorate_kept"] = kept
         return TypedRows(self.name, view, context, reads, used, self._codec, kept)
 
@@ -97,13 +110,13 @@ class StateTable(Declaration):
     @overload
     def __get__(self, machine: None, owner: type) -> StateTable: ...
     @overload
-    def __get__(self, machine: StateMachine, owner: type) -> Rows: ...
-    def __get__(self, machine: StateMachine | None, owner: type) -> StateTable | Rows:
+    def __get__(self, machine: _Machine, owner: type) -> Rows: ...
+    def __get__(self, machine: _Machine | None, owner: type) -> StateTable | Rows:
         """Returns the table's rows when accessed on an instance, and the descriptor itself when accessed on
         the class."""
         return self if machine is None else self._get_rows(machine)
 
-    def __set__(self, machine: StateMachine, value: object) -> None:
+    def __set__(self, machine: _Machine, value: object) -> None:
         # `self.bids |= more` assigns the table back to its own attribute, which is allowed.
         if value is not machine._quorate_tables.get((self.name, self._codec), self):
             raise AttributeError(f"{self.name} is a table: set its items, or call clear() and update()")
@@ -133,16 +146,16 @@ class StateValue[T](Declaration):
     @overload
     def __get__(self, machine: None, owner: type) -> Self: ...
     @overload
-    def __get__(self, machine: StateMachine, owner: type) -> T: ...
-    def __get__(self, machine: StateMachine | None, owner: type) -> Any:
+    def __get__(self, machine: _Machine, owner: type) -> T: ...
+    def __get__(self, machine: _Machine | None, owner: type) -> Any:
         """Returns the value when accessed on an instance, and the descriptor itself when accessed on the
         class."""
         return self if machine is None else self._get_rows(machine)._get_or_lend(_VALUE_KEY, self._default)
 
-    def __set__(self, machine: StateMachine, value: T) -> None:
+    def __set__(self, machine: _Machine, value: T) -> None:
         self._get_rows(machine)[_VALUE_KEY] = value
 
-    def __delete__(self, machine: StateMachine) -> None:
+    def __delete__(self, machine: _Machine) -> None:
         self._get_rows(machine)._remove(_VALUE_KEY)
 
 

@@ -22,7 +22,6 @@ from functools import partial
 from itertools import batched, repeat
 from math import inf
 from operator import attrgetter
-from time import perf_counter
 from traceback import format_exception
 from typing import TYPE_CHECKING, Final, Generic, Protocol
 
@@ -307,7 +306,7 @@ class Server(Generic[V]):
 
     async def _run_task(self, task: Task[V], scope: BlockScope) -> None:
         self._free -= 1
-        start = perf_counter()
+        start = self._port._read_stopwatch()
         try:
             if task.remaining():
                 await task._serve(self._call_handler, scope, self._finished.append)
@@ -319,7 +318,7 @@ class Server(Generic[V]):
             if not (task._is_removed and isinstance(error, SessionLost)):  # A removal is no failure.
                 self._port._warn(f"{task!r} has failed:\n{''.join(format_exception(error)).rstrip()}")
         self._free += 1
-        end, mean = perf_counter(), self._task_seconds
+        end, mean = self._port._read_stopwatch(), self._task_seconds
         # A single slow task, or a pause of the process, must not shrink the batches.
         self._task_seconds = mean + (min(end - start, 4 * mean) - mean) / _SMOOTHING if mean else end - start
         if self._is_feeder_away:

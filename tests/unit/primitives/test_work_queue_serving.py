@@ -31,9 +31,7 @@ def pair(warnings: list[str], monkeypatch: pytest.MonkeyPatch) -> Pair:
     pair, ticks = Pair(), iter(range(1, 10**9))
     pair.group.entry_level = LEVEL
     monkeypatch.setattr(pair.near, "_warn", warnings.append)
-    monkeypatch.setattr(
-        "quorate.primitives.types.work_queue.handle_serving.perf_counter", lambda: next(ticks) / 1e6
-    )
+    monkeypatch.setattr(pair.near, "_read_stopwatch", lambda: next(ticks) / 1e6)
     return pair
 
 
