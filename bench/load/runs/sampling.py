@@ -47,7 +47,7 @@ def read_usage_with_children(pid: int) -> ProcessUsage:
         try:
             fields = _read_stat(_PROC / str(pid))
             child_usages = [
-                ProcessUsage(_exact_cpu_seconds(child), _written_bytes(child)) for child in children
+                ProcessUsage(exact_cpu_seconds(child), _written_bytes(child)) for child in children
             ]
         except OSError:
             if _children(pid) == children:
@@ -75,7 +75,7 @@ def _children(pid: int) -> set[int]:
     return pids
 
 
-def _exact_cpu_seconds(pid: int) -> float:
+def exact_cpu_seconds(pid: int) -> float:
     """Returns a process's CPU time, read from its CPU clock. The clock's id is computed as in
     ``clock_getcpuclockid``. The clock is more exact than ``/proc/PID/stat``, whose rounding errors add up
     over many processes. Raises OSError."""
