@@ -61,6 +61,11 @@ class PagedIterator(AsyncIterator[T]):
                     await self._fetch_page()
         return self._row_to_item(self._rows.popleft())
 
+    @property
+    def has_fetched_items(self) -> bool:
+        """Whether the next item needs no request."""
+        return bool(self._rows)
+
     async def _fetch_page(self) -> None:
         """Adds the next page, which may be empty, to ``_rows``. Raises StopAsyncIteration after the last."""
         raise NotImplementedError
