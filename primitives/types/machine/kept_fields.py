@@ -44,6 +44,11 @@ class KeptFields:
         self._moves: Final[dict[Place, Moves]] = {}
         """For each changed row, the records that its last value has."""
 
+    @property
+    def has_unknown_fields(self) -> bool:
+        """Whether the command has read a row with such fields. A row then depends on more than its value."""
+        return bool(self._origins)
+
     def read(self, place: Place, codec: Codec, row: bytes, *, may_change: bool) -> Any:
         """Returns a row's value, or an ``Unreadable``."""
         value = codec.read(row)

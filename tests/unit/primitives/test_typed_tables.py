@@ -11,6 +11,7 @@ import pytest
 
 import quorate
 import quorate.testing
+from quorate.primitives.wire.typed_codec import TypedCodec
 
 
 class State(enum.Enum):
@@ -405,3 +406,32 @@ def test_two_names_in_one_class_still_share_their_rows():
             return self.second["a"]
 
     assert quorate.testing.machine(Twice).call("copy") == 1
+
+
+class Counting(quorate.StateMachine, version=1):
+    orders = quorate.StateTable(type=Order)
+
+    @quorate.command
+    def place(self, note):
+        order = self.orders[1] = Order(Decimal(1))
+        if note:
+            order.notes.append(note)
+
+    @quorate.query
+    def notes(self):
+        return self.orders[1].notes
+
+
+@pytest.mark.parametrize(("note", "encodings"), [("", 1), ("late", 2)])
+def test_an_assigned_row_is_encoded_again_only_if_it_has_changed(monkeypatch, note, encodings):
+    values, encode = [], TypedCodec._encode_and_verify
+
+    def count(codec, value, normal):
+        values.append(value)
+        return encode(codec, value, normal)
+
+    orders = quorate.testing.machine(Counting)
+    monkeypatch.setattr(TypedCodec, "_encode_and_verify", count)
+    orders.call("place", note)
+    assert len(values) == encodings
+    assert orders.ask("notes") == ([note] if note else [])
