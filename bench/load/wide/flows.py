@@ -75,7 +75,7 @@ async def _wait_for_results(client: Client, size: int) -> int:
         for _ in numbers:
             await jobs.result(await jobs.submit(TEXT, keep_result=60))
 
-    await run_concurrently([partial(_serve_tasks, jobs), *[caller] * CALLERS])
+    await run_concurrently([partial(_serve_tasks, jobs), partial(_for_all_callers, caller)])
     return 3 * TASKS
 
 
@@ -171,12 +171,15 @@ async def _send(client: Client, size: int) -> int:
     async with await group.join("member") as membership:
         messages = membership.messages()
 
-        async def reply() -> None:
+        async def reply() -> int:
             for _ in range(CALLERS):
                 await membership.acknowledge(await anext(messages), TEXT)
+            return 2 * CALLERS
 
-        await run_concurrently([reply, *[partial(group.send_any, TEXT)] * CALLERS])
-    return 3 * CALLERS
+        async def send() -> int:
+            return await _for_all_callers(partial(group.send_any, TEXT))
+
+        return sum(await run_concurrently([reply, send]))
 
 
 ASYNC: Final = (

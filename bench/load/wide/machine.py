@@ -48,4 +48,5 @@ class Rows(StateMachine, version=1):
     @query
     def get_user(self, key: int) -> User:
         """Returns a record."""
-        return self.users[key]
+        user: User = self.users[key]
+        return user
