@@ -11,6 +11,7 @@ import pytest
 from quorate.primitives.errors import Code, OverflowRefused, TooLarge
 from quorate.primitives.types.counter_map.handle import CounterMap
 from quorate.primitives.types.counter_map.machine import MANY_MAX, CounterMapMachine, Op, QueryOp
+from quorate.primitives.wire.codec import encode_key
 from quorate.primitives.wire.limits import INT_MAX, INT_MIN
 from tests.helpers.local_group import Group, OnePrimitive, Session, create
 from tests.helpers.local_port import LocalPort
@@ -261,3 +262,36 @@ def test_a_malformed_query_is_refused(op: int, args: list[Any]) -> None:
     group = Group()
     slot, primitive = create(Session(group), "c", CounterMapMachine.TYPE)
     assert group.query(slot, primitive, 0, CounterMapMachine.TYPE, op, args).code == Code.BAD_REQUEST
+
+
+async def test_ranks_that_pass_between_two_flushes_never_reach_the_store() -> None:
+    group = Group(flush_every=0)
+    of = CounterMap(LocalPort(group), "", "c", pinned=True)
+    await of.add("a", 1)
+    group.flush()
+    for _ in range(100):
+        await of.increment("a")
+    deletions: list[bytes] = []
+    write = group.rows.write
+    group.rows.write = lambda prefix, rows: (
+        deletions.extend(key for key, row in rows.items() if row is None and key.endswith(encode_key("a"))),
+        write(prefix, rows),
+    )
+    group.flush()
+    assert len(deletions) == 1
+
+
+@pytest.mark.parametrize("seed", range(3))
+async def test_ranks_that_come_back_are_right_after_flushes_and_restarts(seed: int) -> None:
+    random, group, model = Random(seed), Group(flush_every=0), Counter[int]()
+    of = CounterMap(LocalPort(group), "", "c", pinned=True)
+    for _ in range(400):
+        key, change = random.randrange(3), random.choice((-1, 1))
+        model[key] += change
+        await of.add(key, change)
+        if random.random() < 0.1:
+            del model[key]
+            await of.remove(key)
+        if random.random() < 0.15:
+            random.choice((group.flush, group.reload))()
+            assert await everything(of) == dict(model)
