@@ -186,7 +186,7 @@ def test_what_a_cancelled_call_took_goes_back_at_once_or_lasts(take, names):
     async def cancelled(client, holding, handle):
         def is_sent():
             groups = client.driver.core.groups.values()
-            calls = [call for one in groups for slot in one.slots() for call in one.pipeline(slot).calls()]
+            calls = [call for one in groups for call in one.list_commands()]
             return any(call.sends and call.entry is None for call in calls)
 
         async with trio.open_nursery() as tasks:

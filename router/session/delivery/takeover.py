@@ -186,7 +186,11 @@ class Takeover:
         # If a slot has two deduplication tables, the previous client has abandoned the older one.
         for row in sorted(session_state.rows, key=lambda row: (row.is_inherited, -row.incarnation)):
             is_new = is_first or (row.is_inherited and row.slot in self._strays)
-            is_used = row.slot in group.own.pipelines or row.slot in group.joins.pipelines
+            is_used = (
+                row.slot in group.own.pipelines
+                or row.slot in group.own.idle
+                or row.slot in group.joins.pipelines
+            )
             if is_new and not is_used and row.epoch == shard_map.epoch(row.slot):
                 self._adopt_row(now_ms, group, row, lease)
         found = [slot for slot in self._asked_strays if shard_map.group(slot) == group.group]

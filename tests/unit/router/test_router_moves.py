@@ -804,3 +804,22 @@ def test_each_command_counts_once_in_slots_that_return_before_or_after_its_row_e
     stay_registered()
     unknown = count_while_slots_move(driver, seed, calm_ms=2000)
     assert not (unknown or driver.lost)
+
+
+def test_idle_slots_keep_no_pipeline_but_their_sequences_and_grants_survive_a_move() -> None:
+    cluster = MovingCluster()
+    driver = Driver(cluster)
+    refs, held = [counter(f"c{at}") for at in range(30)], lock("l")
+    token, lease = acquired(driver, held)
+    for _ in range(3):
+        driver.wait(*(add(driver, ref) for ref in refs))
+        driver.pass_ms(5000)
+        idle = {slot for group in driver.core.groups.values() for slot in group.own.idle}
+        pipelines = [one for group in driver.core.groups.values() for one in group.own.pipelines.values()]
+        assert idle and not any(pipeline.is_idle for pipeline in pipelines)
+        for cell in {id(one): one for one in (cell_of(driver, held), cell_of(driver, refs[0]))}.values():
+            cluster.move(cell, next_group(cell))
+    assert [number(driver, ref) for ref in refs] == [3] * 30
+    (answer,) = driver.wait(driver.command(held, LockOp.RELEASE, [token]))
+    assert answer is not None and answer.code == Code.OK and not driver.lost
+    assert lease.clock.group == cell_of(driver, held).owner.id
