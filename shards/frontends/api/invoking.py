@@ -24,10 +24,6 @@ from quorate.shards.frontends.api.messages import (
 )
 from quorate.shards.frontends.api.sessions import Session, Unsettled
 
-HANDLES_MAX: Final = 4096
-"""The maximum number of handles that a session caches. A handle whose encoded target exceeds
-``TARGET_BYTES_MAX`` is not cached."""
-TARGET_BYTES_MAX: Final = 4096
 SERVICES: Final = {service.name: service for service in SCHEMA.services}
 METHODS: Final = {
     service.path(method): (service, method)
@@ -93,8 +89,8 @@ class Invoker:
     def resolve_target(self, session: Session, request: Any) -> Any:
         """Returns the handle or grant that a request addresses. Returns None for a grant that the session has
         forgotten."""
-        name, target, handles = self._service.name, request.target, session.handles
-        handle = handles.get((name, target))
+        name, target = self._service.name, request.target
+        handle = session.cache.handles.get((name, target))
         if handle is not None:
             return handle
         if self._service.target == "HeldTarget":
@@ -107,10 +103,7 @@ class Invoker:
         # apply to a later lease with the same id.
         if name == "KvLease":
             return session.kv_leases.get(_lease_key(handle), handle)
-        if len(target) <= TARGET_BYTES_MAX:
-            if len(handles) >= HANDLES_MAX:
-                del handles[next(iter(handles))]
-            handles[name, target] = handle
+        session.cache.add((name, target), handle)
         return handle
 
     def open(self, client: Client, request: Any) -> Any:

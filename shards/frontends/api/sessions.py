@@ -36,6 +36,7 @@ from quorate.router.client.client import Client
 from quorate.router.session.network.node_requests import format_unreachable
 from quorate.shards.engine.access.standing import Cause, Denial
 from quorate.shards.frontends.api.errors import CallerLapsed, SessionLapsed
+from quorate.shards.frontends.api.handle_caches import HandleBudget, HandleCache
 from quorate.shards.frontends.api.messages import API_VERSION, encode
 from quorate.shards.frontends.api.tickets import Claims, RebuiltGrant, make_ticket
 from quorate.shards.frontends.grpc.calls import Failure
@@ -46,6 +47,9 @@ DRIFT_FACTOR: Final = 0.98
 """The fraction of a remaining duration that is promised to the program. The rest is a margin for clock
 drift."""
 HOLDS_MAX: Final = 32_768
+NAMES_MAX: Final = 64
+"""The number of name lookups that a session's client caches. It needs few, since the cached handles remember
+their own."""
 EARLY_SHARE: Final = 0.1
 EARLY_S_MAX: Final = 0.25
 """In an outage, a call fails shortly before its deadline, so that its error can name the unavailable groups.
@@ -129,6 +133,7 @@ class Session:
         tell: Callable[[bytes], object] | None,
         moving: MoveInfo | None = None,
         *,
+        budget: HandleBudget,
         cluster_id: bytes = b"",
     ) -> None:
         """``connect`` opens the session's client, given its session id (empty for a random id). ``tell``
@@ -138,7 +143,7 @@ class Session:
         self.id: Final = secrets.token_hex(16)
         self.caller: Final = caller
         self.timeout_s: Final = timeout_s
-        self.handles: Final[dict[tuple[str, bytes], Any]] = {}
+        self.cache: Final = HandleCache(budget)
         self.kv_leases: Final[dict[Hashable, Held]] = {}
         """The key-value leases that end with the session. Each of them keeps the client's own lease alive."""
         self.ended: Final = trio.Event()
@@ -181,6 +186,7 @@ class Session:
             async with self._connect(session_id) as self.client, trio.open_nursery() as self._nursery:
                 # A program does not say whether this session replaces a lost session, so assume that it does.
                 self.client.driver.core.mark_as_successor()
+                self.client.driver.core.settings.names_max = NAMES_MAX
                 if self.moving is not None:
                     self.client.driver.core.settings.is_movable = self.moving.is_possible
                 if self._first_cluster_id:
@@ -192,6 +198,7 @@ class Session:
                 finally:
                     self._end()
         finally:
+            self.cache.close()
             self.ended.set()
 
     @property
