@@ -16,14 +16,17 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
+import trio
 from celery import Celery, chord, group, states
 from celery.app.task import Context
 from celery.exceptions import ChordError, ImproperlyConfigured, SoftTimeLimitExceeded
 from celery.exceptions import TimeoutError as WaitTimeout
 from kombu.exceptions import EncodeError
 
+import quorate
 from quorate import ReplicaConfig, SessionLost, Tls
 from quorate.blocking import Client, Map, Replica
+from quorate.ops.integrations.celery.results import following
 from quorate.ops.integrations.clients import shared_client
 from quorate.ops.nodes import issuing
 from quorate.testing import Cluster
@@ -230,12 +233,35 @@ def test_a_url_may_name_certificates(tmp_path: Path) -> None:
 # --- Waiting --------------------------------------------------------------------------------------------
 
 
-def test_a_wait_sees_each_state_without_polling(app: Celery, calls: list[tuple[str, Any]]) -> None:
+@pytest.fixture
+def requests(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """The reads and the watches that the async clients start on the map of results."""
+    made: list[str] = []
+
+    def record(name: str) -> None:
+        original = getattr(quorate.Client, name)
+
+        def call(self: quorate.Client, ref: Any, *arguments: Any, **options: Any) -> Any:
+            if ref.name == "celery/results":
+                made.append(name)
+            return original(self, ref, *arguments, **options)
+
+        monkeypatch.setattr(quorate.Client, name, call)
+
+    for name in ("query", "_query_each", "watch"):
+        record(name)
+    return made
+
+
+@pytest.mark.parametrize("has_started", [True, False])
+def test_a_wait_sees_each_state_without_polling(app: Celery, requests: list[str], has_started: bool) -> None:
     seen: list[str] = []
     idle = iter(range(5))
+    expected = ["query", "watch", "query"] if has_started else ["query", "watch"]
 
     def on_interval() -> None:
-        if any(name == "watch" for name, _ in calls) and next(idle, None) == 4:
+        if len(requests) >= len(expected) and next(idle, None) == 4:
+            assert requests == expected
             app.backend.store_result("task", None, "HALF")
 
     def on_message(meta: dict[str, Any]) -> None:
@@ -245,14 +271,29 @@ def test_a_wait_sees_each_state_without_polling(app: Celery, calls: list[tuple[s
             app.backend.store_result("task", None, "MOST")
             app.backend.mark_as_done("task", 7)
 
-    app.backend.mark_as_started("task")
+    app.backend.mark_as_started("task" if has_started else "another")
     app.backend.wait_for("task", GUARD_S, interval=0.01, on_interval=on_interval, on_message=on_message)
-    assert seen == ["STARTED", "HALF", "MOST", "SUCCESS"]
-    key = "celery-task-meta-task"
-    assert [call for call in calls if call[0] in ("get", "get_many", "watch")] == [
-        ("get_many", [key]),
-        ("watch", key),
-    ]
+    assert seen == ["STARTED"] * has_started + ["HALF", "MOST", "SUCCESS"]
+
+
+@pytest.mark.parametrize("is_deleted", [True, False])
+def test_a_wait_gets_a_result_that_comes_between_its_read_and_its_watch(
+    app: Celery, entries: Map, monkeypatch: pytest.MonkeyPatch, is_deleted: bool
+) -> None:
+    report_values = following._report_values
+    payloads = [app.backend.encode({"task_id": "task", "status": "SUCCESS", "result": 7})]
+
+    async def store_first(*arguments: Any) -> None:
+        if payloads and is_deleted:
+            await trio.to_thread.run_sync(entries.delete)
+        if payloads:
+            await trio.to_thread.run_sync(entries.put, "celery-task-meta-task", payloads.pop())
+        await report_values(*arguments)
+
+    app.backend.mark_as_done("task", "forgotten")
+    app.backend.forget("task")
+    monkeypatch.setattr(following, "_report_values", store_first)
+    assert app.AsyncResult("task").get(GUARD_S) == 7
 
 
 def test_a_time_limit_ends_a_wait_but_not_for_a_finished_task(app: Celery) -> None:

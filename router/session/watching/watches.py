@@ -181,7 +181,12 @@ class Watches:
             token=token,
         )
         self._watches[watch] = None
-        self._resolve(now_ms, watch)
+        if after is not None and ref.last is not None and after.primitive == ref.only == ref.primitive:
+            # The caller wants no other primitive. If this one is deleted, the stream's node says so.
+            watch.ref.resolve(ref.last)
+            self._ask_catalog(now_ms, watch)
+        else:
+            self._resolve(now_ms, watch)
         return watch
 
     def pop(self, watch: SessionWatch) -> StreamEvent | None:

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from concurrent.futures import Future
 from functools import partial
 from queue import Empty, SimpleQueue
 from typing import Any, Final, Self
 
+from quorate.ops.integrations.celery.results.following import follow, read_or_follow
 from quorate.ops.integrations.celery.results.retries import is_transient, logger
-from quorate.primitives.errors import Compacted, Deleted, WatchOverflow
+from quorate.primitives.errors import BadPosition, Compacted, Deleted, WatchOverflow
 from quorate.primitives.handles.moments import EACH_KEY
-from quorate.primitives.handles.watch import Event
+from quorate.router.blocking.calls import Call
 from quorate.router.blocking.handles_generated import Client, Map
-from quorate.router.blocking.remote import Watch
 
 PAUSE_SECONDS: Final = 0.5
 """After a read or a watch has failed, no new read or watch starts for this many seconds."""
@@ -29,7 +29,7 @@ class KeyWatcher:
 
     It reads all keys once. Then it watches up to ``window`` unfinished keys at a time. As those keys finish,
     it watches the next ones. It reads each batch of keys before it watches them, so an already finished task
-    needs no watch.
+    needs no watch. The read of the last unfinished key goes on as a watch if the key is missing.
 
     Only the caller's thread changes this object. The client's thread puts callbacks (steps) into the inbox,
     and the caller's thread runs them."""
@@ -41,7 +41,7 @@ class KeyWatcher:
         self._inbox: Final[SimpleQueue[Callable[[], KeyValues]]] = SimpleQueue()
         self._unwatched: Final = deque(keys)
         self._unfinished: Final = set(self._unwatched)
-        self._watches: Final[dict[str, Future[Watch]]] = {}
+        self._watches: Final[dict[str, Future[None]]] = {}
         self._reported: Final[dict[str, Any]] = {}
         self._pending_read: Future[Any] | None = None
         self._read_ahead = len(self._unwatched)
@@ -87,7 +87,10 @@ class KeyWatcher:
             while self._unwatched and len(keys) < count:
                 if (key := self._unwatched.popleft()) in self._unfinished:
                     keys.append(key)
-            self._pending_read = self._client.submit(self._entries.get_many, keys, read=EACH_KEY)
+            if len(self._unfinished) == len(keys) == 1:
+                self._pending_read = self._start(read_or_follow, keys[0])
+            else:
+                self._pending_read = self._client.submit(self._entries.get_many, keys, read=EACH_KEY)
             self._when_done(self._pending_read, partial(self._on_read, keys))
 
     def _on_read(self, keys: list[str], read_future: Future[Any]) -> KeyValues:
@@ -108,36 +111,32 @@ class KeyWatcher:
         room = self._window - len(self._watches)
         self._unwatched.extendleft(reversed(keys[room:]))
         for key in keys[:room]:
-            self._watches[key] = self._client.submit(self._entries.watch, key, initial=True)
-            self._when_done(self._watches[key], partial(self._on_open, key))
+            self._watches[key] = self._start(follow, key)
+            self._when_done(self._watches[key], partial(self._on_end, key))
         return []
 
-    def _on_open(self, key: str, watch_future: Future[Watch]) -> KeyValues:
-        if key in self._watches and self._check_failure(watch_future):
-            self._watch_again(key)
-        elif key in self._watches:
-            events_future = self._client.submit(watch_future.result().each, self._post_event)
-            self._when_done(events_future, partial(self._on_end, key))
-        return []
+    def _start(self, function: Callable[..., Awaitable[Any]], key: str) -> Future[Any]:
+        """Runs a function of ``following.py`` in the client's thread."""
+        arguments = self._entries._resolve(), key, self._post_values
+        return self._entries._thread.submit(Call(function, arguments, outlasts_outages=True))
 
-    def _post_event(self, event: Event) -> None:
-        if event.kind in ("listed", "put"):
-            self._inbox.put(lambda: [(event.key, event.value)])
+    def _post_values(self, values: dict[str, Any]) -> None:
+        self._inbox.put(partial(self._on_values, values))
 
-    def _on_end(self, key: str, events_future: Future[None]) -> KeyValues:
+    def _on_values(self, values: dict[str, Any]) -> KeyValues:
+        self.has_read = True
+        return list(values.items())
+
+    def _on_end(self, key: str, watch_future: Future[None]) -> KeyValues:
         if key in self._watches:
-            self._check_failure(events_future)
-            self._watch_again(key)
+            self._check_failure(watch_future)
+            self._unwatch(key)
+            self._unwatched.appendleft(key)
         return []
-
-    def _watch_again(self, key: str) -> None:
-        self._unwatch(key)
-        self._unwatched.appendleft(key)
 
     def _unwatch(self, key: str) -> None:
-        watch_future = self._watches.pop(key, None)
-        if watch_future is not None and not watch_future.cancel():
-            watch_future.add_done_callback(_close_watch)
+        if (watch_future := self._watches.pop(key, None)) is not None:
+            watch_future.cancel()
 
     def _when_done(self, future: Future[Any], step: Callable[[Future[Any]], KeyValues]) -> None:
         future.add_done_callback(lambda done: self._inbox.put(partial(step, done)))
@@ -148,7 +147,9 @@ class KeyWatcher:
         error = future.exception()
         if error is None:
             return False
-        if not is_transient(error) and not isinstance(error, Compacted | Deleted | WatchOverflow):
+        if not is_transient(error) and not isinstance(
+            error, BadPosition | Compacted | Deleted | WatchOverflow
+        ):
             raise error
         if self._paused_until < time.monotonic():
             logger.warning("the result backend watches results again in %.1f s: %s", PAUSE_SECONDS, error)
@@ -164,8 +165,3 @@ class KeyWatcher:
             self._pending_read.cancel()
         for key in list(self._watches):
             self._unwatch(key)
-
-
-def _close_watch(watch_future: Future[Watch]) -> None:
-    if watch_future.exception() is None:
-        watch_future.result().close()
