@@ -140,7 +140,8 @@ class SlotLease:
         """The lease of the registration that currently covers the slot."""
         self._hold_count = 0
         self._is_pinned = False
-        self._watchers: set[Any] = set()
+        self._watchers: set[Any] | None = None
+        """None instead of an empty set, which would take most of an idle slot's memory."""
 
     def hold(self) -> None:
         self._hold_count += 1
@@ -158,11 +159,15 @@ class SlotLease:
 
     def watch(self, watcher: Any) -> None:
         """Registers ``watcher`` to be notified when the lease is lost."""
+        if self._watchers is None:
+            self._watchers = set()
         self._watchers.add(watcher)
         self.clock.watchers.add(watcher)
 
     def unwatch(self, watcher: Any) -> None:
-        self._watchers.discard(watcher)
+        if self._watchers is not None:
+            self._watchers.discard(watcher)
+            self._watchers = self._watchers or None
         self.clock.watchers.discard(watcher)
 
     def follow(self, clock: LeaseClock) -> None:
@@ -172,5 +177,6 @@ class SlotLease:
         previous, self.clock = self.clock, clock
         previous.hold_count -= self._hold_count
         clock.hold_count += self._hold_count
-        previous.watchers -= self._watchers
-        clock.watchers |= self._watchers
+        if self._watchers is not None:
+            previous.watchers -= self._watchers
+            clock.watchers |= self._watchers

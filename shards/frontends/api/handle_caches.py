@@ -9,7 +9,7 @@ from itertools import islice
 from operator import attrgetter
 from typing import Any, Final
 
-BUDGET_BYTES: Final = 32 << 20
+BUDGET_BYTES: Final = 16 << 20
 TARGET_BYTES_MAX: Final = 4096
 """A handle whose encoded target is longer is not cached."""
 _HANDLE_BYTES: Final = 800
