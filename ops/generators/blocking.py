@@ -135,7 +135,7 @@ class Writer:
             bases.append(self._use_handwritten(f"{class_model.name}Of") + "[V]")
         elif class_model.name == "Counter":
             bases.append(self._use_handwritten("CounterOf"))
-        elif class_model.name == "WorkQueue":
+        elif class_model.name in ("WorkQueue", "Membership", "Registration"):
             bases.insert(0, self._use_handwritten("Serving"))
         parts = [
             f"class {class_model.name}({', '.join(bases)}):\n"

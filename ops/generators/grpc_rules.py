@@ -17,6 +17,7 @@ OMITTED_METHODS: Final = {
     "WorkQueue.work": "it is a loop of `take`",
     "WorkQueue.serve": "it takes a function, so each client has its own",
     "Membership.messages": "it is a loop of `receive`",
+    "Membership.serve": "it takes a function; other languages loop over `receive`",
     "KvLease.release": "it is `revoke`",
     "remaining": "the program judges that by its own clock",
 }

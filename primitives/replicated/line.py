@@ -82,9 +82,10 @@ class WaitQueue:
         ctx.table(self._entries_table).delete(entry.place)
         ctx.table(self._places_table).delete(entry.waiter)
 
-    def scan_after(self, view: View, place: bytes) -> Iterator[WaitQueueEntry]:
-        """Iterates in order over the waiters after ``place``, or over all waiters if it is empty."""
-        for waiter_place, row in view.view(self._entries_table).scan(place + b"\x00" if place else b""):
+    def scan_after(self, view: View, place: bytes, end: bytes | None = None) -> Iterator[WaitQueueEntry]:
+        """Iterates in order over the waiters after ``place``, or from the first if it is empty. Stops before
+        ``end``."""
+        for waiter_place, row in view.view(self._entries_table).scan(place + b"\x00" if place else b"", end):
             yield _decode_entry(waiter_place, row)
 
     def withdraw(self, ctx: Context, waiter: bytes) -> WaitQueueEntry | None:

@@ -1,5 +1,5 @@
-"""``WorkQueue.serve`` of the blocking client. The async worker runs on the client's thread, and calls the
-user's functions in other threads."""
+"""``serve`` of the blocking client. The async worker runs on the client's thread, and calls the user's
+functions in other threads."""
 
 from __future__ import annotations
 
@@ -12,7 +12,9 @@ from typing import Any
 
 import trio
 
-from quorate.primitives.types.work_queue.handle_serving import check_functions, return_tasks
+from quorate.primitives.handles.serving import check_functions
+from quorate.primitives.types.work_queue.handle_serving import return_tasks
+from quorate.primitives.types.work_queue.handle_task import Task
 from quorate.primitives.wire.durations import Duration
 from quorate.router.blocking.blocks import Block
 from quorate.router.blocking.calls import Call
@@ -22,7 +24,7 @@ from quorate.router.client.deliveries import DELIVERY
 
 
 class Serving(Remote):
-    """The part of a blocking work queue that runs handlers."""
+    """The part of a blocking work queue or member that runs handlers."""
 
     def _serve(
         self,
@@ -56,14 +58,17 @@ class Serving(Remote):
     async def _handle_in_thread(self, handler: Callable[[Any], object], context: Context, inner: Any) -> Any:
         """A thread cannot be cancelled. So a cancellation only marks the task as lost, and the worker keeps
         the task until the handler has ended or the session is over. It keeps a removed task for at most the
-        session timeout, as a ``with`` block does."""
+        session timeout, as a ``with`` block does. ``inner`` may also be a message, which cannot be lost."""
         thread, ended, outcomes = self._thread, trio.Event(), []
-        block = Block(thread, inner)  # The worker has entered the task already. This only reports its loss.
+        # The worker has entered the task already. The block only reports its loss.
+        block = Block(thread, inner) if isinstance(inner, Task) else None
 
         def run() -> object:
-            task = self._wrap(inner)
-            task._block, task._was_entered = block, True
-            result = context.copy().run(handler, task)
+            argument = inner
+            if block is not None:
+                argument = self._wrap(inner)
+                argument._block, argument._was_entered = block, True
+            result = context.copy().run(handler, argument)
             if isawaitable(result):
                 raise TypeError(f"nothing would await {result!r}: use the async client")
             return result
@@ -76,10 +81,11 @@ class Serving(Remote):
         try:
             await ended.wait()
         except trio.Cancelled:
-            block.mark_lost()
+            if block is not None:
+                block.mark_lost()
             let_go_at = inf
             while not ended.is_set() and thread.tasks is not None:
-                if inner._is_removed and not inner._released:
+                if block is not None and inner._is_removed and not inner._released:
                     let_go_at = min(let_go_at, trio.current_time() + thread.session_timeout)
                     if trio.current_time() >= let_go_at:
                         await return_tasks([inner])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -19,6 +19,7 @@ from quorate.primitives.errors import (
     SessionClosing,
     SessionLost,
     TooLarge,
+    UpgradeNeeded,
 )
 from quorate.primitives.handles.gathering import refuse_in_transaction
 from quorate.primitives.handles.handle import (
@@ -34,10 +35,13 @@ from quorate.primitives.handles.keeping import MaintainedBlock
 from quorate.primitives.handles.lasting import PATIENCE, Patience, retry_transient
 from quorate.primitives.handles.many import PartitionScan
 from quorate.primitives.handles.marks import READ, WAIT, WRITE, single_request
+from quorate.primitives.handles.serving import check_functions
 from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, V, codec_of
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
 from quorate.primitives.handles.watching import Watch, WatchedHandle
+from quorate.primitives.levels import LEVEL_OF_MESSAGE_BATCHES
 from quorate.primitives.public import publish
+from quorate.primitives.types.group.handle_serving import MessageServer, Replies
 from quorate.primitives.types.group.machine import (
     DATA_BYTES_MAX,
     JOINED,
@@ -50,6 +54,7 @@ from quorate.primitives.types.group.machine import (
     Op,
     QueryOp,
     decode_acknowledgement,
+    split_deliveries,
 )
 from quorate.primitives.types.map.handle_cached import CacheContext, CachedMap
 from quorate.primitives.wire.codec import Key, encode_key, read_key
@@ -131,6 +136,10 @@ def _encode(codec: Codec, value: Any, description: str) -> bytes:
     return encoded
 
 
+def _list_lengths(replies: Replies) -> list[int]:
+    return [item for number, reply in replies.items() for item in (number, len(reply))]
+
+
 class Membership(Held, Generic[V, M, R]):
     """This client's membership in a group. It lasts until the client leaves or loses its lease.
 
@@ -178,8 +187,11 @@ class Membership(Held, Generic[V, M, R]):
         answer = self._raise_if_ended(
             await self._port.command(self._ref, Op.RECEIVE, [self.token], deferred=True)
         )
-        _token, number = RECEIVED.unpack_from(answer.result)
-        return Message(number, self._group._message_codec.read(answer.result[RECEIVED.size :]))
+        return self._decode_message(answer.result)
+
+    def _decode_message(self, delivery: bytes) -> Message[M]:
+        _token, number = RECEIVED.unpack_from(delivery)
+        return Message(number, self._group._message_codec.read(delivery[RECEIVED.size :]))
 
     def messages(self) -> AsyncIterator[Message[M]]:
         """Iterates over the messages as :meth:`receive` returns them, with ``async for``. The iteration ends
@@ -190,9 +202,60 @@ class Membership(Held, Generic[V, M, R]):
     async def acknowledge(self, message: Message[M], reply: R | None = None) -> bool:
         """Tells the sender that the message is handled, with a reply of at most 64 KiB. Returns False if the
         sender no longer waits."""
-        encoded = _encode(self._group._reply_codec, reply, "a reply")
-        args = [self.token, message.number]
+        args, encoded = [self.token, message.number], self._encode_reply(reply)
         return (await self._port.command(self._ref, Op.ACKNOWLEDGE, args, encoded)).code == Code.OK
+
+    def _encode_reply(self, reply: object) -> bytes:
+        return _encode(self._group._reply_codec, reply, "a reply")
+
+    async def serve(
+        self,
+        handler: Callable[[Message[M]], Awaitable[R | None]],
+        *,
+        until: Callable[[], Awaitable[object]] | None = None,
+    ) -> None:
+        """Runs ``handler(message)`` for each message, one at a time and in order. The value that it returns
+        is the reply. With many senders, this is several times as fast as a loop over :meth:`messages`.
+
+        When ``until()`` returns, as in ``until=stop.wait``, the running handler finishes, and then the call
+        returns. It also returns when the client has left the group. If the handler raises an error, so does
+        the call. That message then returns to its place, as it does if the call is cancelled. A blocking
+        client calls ``handler`` and ``until`` in other threads.
+
+        Messages are received and acknowledged in batches, so those of a member's last moments count as not
+        handled if it dies or leaves during the call. From a backlog, the member takes as many messages as it
+        will start in 20 ms, and returns those that have not started after 0.1 s.
+
+        Before ``quorate cluster upgrade``, it takes one message at a time. A message whose handler did not
+        finish then stays with the member until it leaves.
+        """
+        check_functions(handler, until)
+        refuse_in_transaction(self._port, "it runs until it is stopped")
+        await MessageServer(partial(_receive_until_left, self), handler).run(until)
+
+    async def _receive_many(
+        self, most: int, replies: Replies
+    ) -> tuple[Membership[V, M, R], list[Message[M]]]:
+        """Sends ``replies``, and waits for up to ``most`` messages."""
+        if self._port._feature_level() >= LEVEL_OF_MESSAGE_BATCHES:
+            args, body = [self.token, most, *_list_lengths(replies)], b"".join(replies.values())
+            with suppress(UpgradeNeeded):  # The group's leader may not know the new feature level yet.
+                answer = await self._port.command(self._ref, Op.RECEIVE_MANY, args, body, deferred=True)
+                deliveries = split_deliveries(self._raise_if_ended(answer).result)
+                return self, [self._decode_message(delivery) for delivery in deliveries]
+        await self._acknowledge_many(replies)
+        return self, [await self.receive()]
+
+    async def _acknowledge_many(self, replies: Replies) -> None:
+        command = partial(self._port.command, self._ref, carry_on=True)
+        if self._port._feature_level() >= LEVEL_OF_MESSAGE_BATCHES:
+            with suppress(UpgradeNeeded):
+                args = [self.token, *_list_lengths(replies)]
+                await command(Op.ACKNOWLEDGE_MANY, args, b"".join(replies.values()))
+                return
+        for number, reply in replies.items():
+            if reply:
+                await command(Op.ACKNOWLEDGE, [self.token, number], reply)
 
     def _raise_if_ended(self, answer: Answer) -> Answer:
         if answer.code != Code.OK:
@@ -284,6 +347,25 @@ class Registration(InterruptProtected, Generic[V, M, R]):
         except _MEMBERSHIP_END_ERRORS:
             return False
 
+    async def serve(
+        self,
+        handler: Callable[[Message[M]], Awaitable[R | None]],
+        *,
+        until: Callable[[], Awaitable[object]] | None = None,
+    ) -> None:
+        """Like :meth:`Membership.serve`, but continues after a lost session, until the block ends."""
+        check_functions(handler, until)
+        await MessageServer(partial(_receive_until_left, self), handler).run(until)
+
+    async def _receive_many(
+        self, most: int, replies: Replies
+    ) -> tuple[Membership[V, M, R], list[Message[M]]]:
+        membership = None
+        while True:
+            membership = await self._wait_for_membership(membership)
+            with suppress(*_MEMBERSHIP_END_ERRORS):
+                return await membership._receive_many(most, replies)
+
     async def _wait_for_membership(self, ended: Membership[V, M, R] | None) -> Membership[V, M, R]:
         """Waits until this client has an active membership, and returns it. The membership ``ended`` is known
         to be over, and is never returned."""
@@ -323,6 +405,15 @@ class Registration(InterruptProtected, Generic[V, M, R]):
 
     def __repr__(self) -> str:
         return f"<registration of {self.id!r} in {self._group.name!r}>"
+
+
+async def _receive_until_left(
+    member: Membership | Registration, most: int, replies: Replies
+) -> tuple[Membership, list[Message]] | None:
+    try:
+        return await retry_transient(partial(member._receive_many, most, replies))
+    except MembershipEnded:
+        return None
 
 
 class _MessageIterator(InterruptProtected):

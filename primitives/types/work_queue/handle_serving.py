@@ -34,14 +34,13 @@ from quorate.primitives.handles.blocks import BlockScope, ReusedScope, shielded_
 from quorate.primitives.handles.handle import ClientPort, run_concurrently
 from quorate.primitives.handles.holding import RELEASE_SECONDS, Interrupted
 from quorate.primitives.handles.lasting import Patience, retry_transient
+from quorate.primitives.handles.serving import AHEAD_SECONDS, HOLD_SECONDS
 from quorate.primitives.handles.values import V
 from quorate.primitives.types.work_queue.machine import MANY_MAX
 
 if TYPE_CHECKING:
     from quorate.primitives.types.work_queue.handle_task import Task
 
-AHEAD_SECONDS: Final = 0.02
-HOLD_SECONDS: Final = 0.1
 AHEAD_MAX: Final = 6 * MANY_MAX
 _SHORT_TIMEOUT_MS: Final = 1000
 """Tasks with a shorter timeout are not taken ahead, since they would spend much of it waiting."""
@@ -59,14 +58,6 @@ def check_concurrency(count: int) -> int:
     if type(count) is not int or count < 1:
         raise ValueError(f"a worker has at least 1 task at a time, not {count!r}")
     return count
-
-
-def check_functions(handler: object, until: object) -> None:
-    """Validates the functions that ``serve`` is given."""
-    if not callable(handler):
-        raise TypeError(f"the handler is a function that takes a task, not {handler!r}")
-    if until is not None and not callable(until):
-        raise TypeError(f"until is a function that waits, such as stop.wait, not {until!r}")
 
 
 async def return_tasks(tasks: Iterable[Task[V]]) -> None:

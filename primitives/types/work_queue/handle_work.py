@@ -13,8 +13,9 @@ import anyio
 from quorate.primitives.errors import QuorateError, SessionLost
 from quorate.primitives.handles.blocks import BackgroundTask
 from quorate.primitives.handles.items import Items
+from quorate.primitives.handles.serving import HOLD_SECONDS
 from quorate.primitives.handles.values import V
-from quorate.primitives.types.work_queue.handle_serving import HOLD_SECONDS, Take, return_tasks
+from quorate.primitives.types.work_queue.handle_serving import Take, return_tasks
 from quorate.primitives.types.work_queue.handle_task import Task
 from quorate.primitives.types.work_queue.machine import MANY_MAX
 

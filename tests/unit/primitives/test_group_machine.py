@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.primitives.errors import Code
+from quorate.primitives.levels import LEVEL
 from quorate.primitives.types.group import machine as group_machine
 from quorate.primitives.types.group.machine import (
     DATA_BYTES_MAX,
@@ -19,6 +20,7 @@ from quorate.primitives.types.group.machine import (
     Op,
     QueryOp,
     decode_acknowledgement,
+    split_deliveries,
 )
 from quorate.primitives.wire.codec import encode_key
 from quorate.primitives.wire.pages import decode_page
@@ -352,3 +354,55 @@ def test_limits_and_malformed_commands_are_refused(one: OneGroup, monkeypatch: p
     assert one.do(a, Op.JOIN, encode_key("b"), 0, body=b"x").code == Code.OVERLOADED
     one.send(a, Op.RECEIVE, token)
     assert one.do(a, Op.RECEIVE, token).code == one.do(a, Op.SEND, id, body=b"x").code == Code.OVERLOADED
+
+
+def batching() -> tuple[OneGroup, Session, Session, int]:
+    """A group at the newest feature level, a sender, and a member with its token."""
+    one = OneGroup()
+    one.group.entry_level, one.kept = LEVEL, (*one.kept, Op.RECEIVE_MANY)
+    sender, member = one.sessions(2)
+    return one, sender, member, one.join(member, "a")
+
+
+def batch_of(answer: Answer) -> dict[int, bytes]:
+    return {RECEIVED.unpack_from(one)[1]: one[RECEIVED.size :] for one in split_deliveries(answer.result)}
+
+
+@pytest.mark.parametrize("is_withdrawn", [True, False])
+def test_a_whole_batch_returns_to_waiting_members_after_a_restart(is_withdrawn: bool) -> None:
+    one, sender, member, token = batching()
+    for number in range(SLICE_MESSAGES):
+        one.send(sender, Op.SEND_ANY, body=b"%d" % number)
+    at = one.send(member, Op.RECEIVE_MANY, token, SLICE_MESSAGES)
+    batch = batch_of(member.answers[one.slot, at])
+    other_token = one.join(sender, "b")
+    waits = [one.send(sender, Op.RECEIVE_MANY, other_token, 5) for _ in batch]
+    one.group.reload()
+    if is_withdrawn:
+        member.withdraw(one.slot, at)
+    else:
+        one.do(member, Op.ACKNOWLEDGE_MANY, token, *[item for number in batch for item in (number, 0)])
+    assert len(batch) == SLICE_MESSAGES
+    assert [one.received(sender, wait) for wait in waits] == list(batch.items())
+
+
+def test_a_batch_has_a_members_own_messages_first_and_a_limited_size() -> None:
+    one, sender, member, token = batching()
+    large = bytes(DATA_BYTES_MAX)
+    one.send(sender, Op.SEND_ANY, body=b"any")
+    for body in (b"own", large, b"later"):
+        one.send(sender, Op.SEND, encode_key("a"), body=body)
+    batches = [list(batch_of(one.do(member, Op.RECEIVE_MANY, token, 10)).values()) for _ in range(3)]
+    assert batches == [[b"own"], [large], [b"later", b"any"]]
+
+
+def test_replicas_refuse_malformed_batches_and_all_batches_before_the_upgrade() -> None:
+    one, _, member, token = batching()
+    for args, body in ([token, 0], b""), ([token, 1, 7], b""), ([token, 1, 7, 2], b"x"), ([token, "1"], b""):
+        assert one.do(member, Op.RECEIVE_MANY, *args, body=body).code == Code.BAD_REQUEST
+    old = OneGroup()
+    (member,) = old.sessions(1)
+    unknown = old.do(member, 99)
+    for op in (Op.RECEIVE_MANY, Op.ACKNOWLEDGE_MANY):
+        answer = old.do(member, op, old.join(member, str(op)))
+        assert (answer.code, answer.result) == (unknown.code, unknown.result)

@@ -12,10 +12,10 @@ from trio.testing import MockClock, wait_all_tasks_blocked
 
 from quorate.primitives.errors import PermissionDenied
 from quorate.primitives.handles.holding import RELEASE_SECONDS
+from quorate.primitives.handles.serving import HOLD_SECONDS
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.types.work_queue.handle import Task, WorkStats
 from quorate.primitives.types.work_queue.handle_failures import DEFAULT_BLOCK_PAUSE, make_retry_policy
-from quorate.primitives.types.work_queue.handle_serving import HOLD_SECONDS
 from tests.helpers.chance import SEED, TIMES
 from tests.helpers.work_queues import Pair
 

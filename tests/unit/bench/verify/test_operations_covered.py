@@ -54,6 +54,10 @@ EXEMPT: Final = {
     "work_queue TAKE": "only clients of 1.3 send it; TAKE_MANY shares its code",
     "work_queue ATTEND": "a real client sends it in the background, to learn of a task's removal",
     "group PUT_BACK": "only the gRPC API sends it, after a takeover; test_moved_sessions.py checks it",
+    **{
+        f"group {operation}": "only `serve` sends it; test_group_serving.py checks it"
+        for operation in ("RECEIVE_MANY", "ACKNOWLEDGE_MANY")
+    },
     "queue TAKE": "only clients of 1.3 and clusters at its level use it; AWAIT shares its code",
     "queue DECLINE": "only a cancelled take sends it; the workload `waiting-takes` judges that",
     "log RETAIN": "histories record one limit, for which LIMIT is sent; that shares its code",

@@ -239,7 +239,9 @@ BOUNDED = {
     **dict.fromkeys(("TRANSACT", "PREPARE", "COMMIT"), "each call is checked alone"),
     "CAMPAIGN": "it ends with the session",
     "LOCK": "it ends with the session",
-    "ACKNOWLEDGE": "the reply goes to the sender's session",
+    **dict.fromkeys(
+        ("ACKNOWLEDGE", "ACKNOWLEDGE_MANY", "RECEIVE_MANY"), "a reply goes to the sender's session"
+    ),
     "SET_TTL": "the entry must exist",
     "FAIL": "the task must exist, and keeps one short error",
     "COMPLETE_WITH": "the task must exist, and its one result expires",
