@@ -12,7 +12,7 @@ from typing import Any, Final
 BUDGET_BYTES: Final = 16 << 20
 TARGET_BYTES_MAX: Final = 4096
 """A handle whose encoded target is longer is not cached."""
-_HANDLE_BYTES: Final = 800
+_HANDLE_BYTES: Final = 900
 """The approximate memory of a cached handle, besides its target and its name."""
 
 HandleKey = tuple[str, bytes]
