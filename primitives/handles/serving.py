@@ -13,6 +13,6 @@ HOLD_SECONDS: Final = 0.1
 def check_functions(handler: object, until: object) -> None:
     """Validates the functions that ``serve`` is given."""
     if not callable(handler):
-        raise TypeError(f"the handler is a function that takes a task or a message, not {handler!r}")
+        raise TypeError(f"the handler is a function that takes a message or a task, not {handler!r}")
     if until is not None and not callable(until):
         raise TypeError(f"until is a function that waits, such as stop.wait, not {until!r}")

@@ -229,9 +229,9 @@ class Membership(Held, Generic[V, M, R]):
         Before ``quorate cluster upgrade``, it takes one message at a time. A message whose handler did not
         finish then stays with the member until it leaves.
         """
+        refuse_in_transaction(self._port, "it may wait")
         check_functions(handler, until)
-        refuse_in_transaction(self._port, "it runs until it is stopped")
-        await MessageServer(partial(_receive_until_left, self), handler).run(until)
+        await MessageServer(self._port, partial(_receive_until_left, self), handler).run(until)
 
     async def _receive_many(
         self, most: int, replies: Replies
@@ -354,8 +354,9 @@ class Registration(InterruptProtected, Generic[V, M, R]):
         until: Callable[[], Awaitable[object]] | None = None,
     ) -> None:
         """Like :meth:`Membership.serve`, but continues after a lost session, until the block ends."""
+        refuse_in_transaction(self._port, "it may wait")
         check_functions(handler, until)
-        await MessageServer(partial(_receive_until_left, self), handler).run(until)
+        await MessageServer(self._port, partial(_receive_until_left, self), handler).run(until)
 
     async def _receive_many(
         self, most: int, replies: Replies

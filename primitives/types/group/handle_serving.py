@@ -11,28 +11,45 @@ One command carries the replies to a batch, and receives the next batch. As with
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from time import perf_counter
-from typing import TYPE_CHECKING, Final
+from typing import Any, Final, Protocol
 
 import anyio
 
 from quorate.primitives.errors import QuorateError
 from quorate.primitives.handles.blocks import BackgroundTask, shielded_timeout
-from quorate.primitives.handles.handle import run_concurrently
+from quorate.primitives.handles.handle import ClientPort, run_concurrently
 from quorate.primitives.handles.holding import RELEASE_SECONDS
 from quorate.primitives.handles.lasting import Patience
 from quorate.primitives.handles.serving import AHEAD_SECONDS, HOLD_SECONDS
 from quorate.primitives.types.group.machine import DATA_BYTES_MAX, SLICE_MESSAGES
 from quorate.primitives.wire.limits import VALUE_BYTES_MAX
 
-if TYPE_CHECKING:
-    from quorate.primitives.types.group.handle import Membership, Message
-
 Replies = dict[int, bytes]
 """Encoded replies, by the numbers of their messages. An empty reply puts its message back."""
-Receive = Callable[[int, Replies], Awaitable["tuple[Membership, list[Message]] | None"]]
+
+
+class Numbered(Protocol):
+    """A message."""
+
+    @property
+    def number(self) -> int:
+        """The message's id."""
+
+
+class Recipient(Protocol):
+    """The membership that has received a batch."""
+
+    def remaining(self) -> float:
+        """Returns 0 if the membership has ended."""
+
+    def _encode_reply(self, reply: object) -> bytes: ...
+
+    async def _acknowledge_many(self, replies: Replies) -> None: ...
+
+
+Receive = Callable[[int, Replies], Awaitable[tuple[Recipient, Sequence[Numbered]] | None]]
 """Sends replies, and waits for up to this many messages. Returns them with the membership that has received
 them, or None if the client has left."""
 
@@ -40,10 +57,13 @@ them, or None if the client has left."""
 class MessageServer:
     """One call of ``serve``."""
 
-    def __init__(self, receive: Receive, handler: Callable[[Message], Awaitable[object]]) -> None:
+    def __init__(
+        self, port: ClientPort, receive: Receive, handler: Callable[[Any], Awaitable[object]]
+    ) -> None:
+        self._port: Final = port
         self._receive: Final = receive
         self._handler: Final = handler
-        self._waiting: Final[deque[Message]] = deque()
+        self._waiting: Final[deque[Numbered]] = deque()
         """The messages that have not started."""
         self._replies: Final[Replies] = {}
         """The replies that the group has not confirmed."""
@@ -88,9 +108,10 @@ class MessageServer:
             if membership is not None:
                 await self._settle(membership)
 
-    async def _handle_batch(self, membership: Membership, messages: list[Message]) -> int:
+    async def _handle_batch(self, membership: Recipient, messages: Sequence[Numbered]) -> int:
         """Returns how many messages the handler would start in ``AHEAD_SECONDS``, at least 1."""
-        start, count, reply_bytes = perf_counter(), 0, 0
+        clock = self._port.clock_seconds
+        start, count, reply_bytes = clock(), 0, 0
         self._waiting.extend(messages)
         timer = BackgroundTask(partial(self._settle_late, membership))
         if len(messages) > 1:
@@ -100,15 +121,15 @@ class MessageServer:
             while self._waiting and membership.remaining():
                 reply_bytes += await self._handle(membership, self._waiting.popleft())
                 count += 1
-                is_late = perf_counter() > start + HOLD_SECONDS  # No timer runs while a handler computes.
+                is_late = clock() > start + HOLD_SECONDS  # No timer runs while a handler computes.
                 if is_late or self._is_stopping or reply_bytes > VALUE_BYTES_MAX - DATA_BYTES_MAX:
                     break
-            return max(1, int(count * AHEAD_SECONDS / max(perf_counter() - start, 1e-6)))
+            return max(1, int(count * AHEAD_SECONDS / max(clock() - start, 1e-6)))
         finally:
             self._put_back_waiting()
             await timer.stop()
 
-    async def _handle(self, membership: Membership, message: Message) -> int:
+    async def _handle(self, membership: Recipient, message: Numbered) -> int:
         """Runs the handler, and returns the size of its reply."""
         reply = b""
         try:
@@ -121,12 +142,12 @@ class MessageServer:
         while self._waiting:
             self._replies[self._waiting.popleft().number] = b""
 
-    async def _settle_late(self, membership: Membership) -> None:
+    async def _settle_late(self, membership: Recipient) -> None:
         await anyio.sleep(HOLD_SECONDS)
         self._put_back_waiting()
         await self._settle(membership)
 
-    async def _settle(self, membership: Membership) -> None:
+    async def _settle(self, membership: Recipient) -> None:
         """Sends the replies without receiving. After ``RELEASE_SECONDS``, that continues in the background.
         If it fails, the replies stay for the next command."""
         if replies := dict(self._replies):
@@ -137,6 +158,4 @@ class MessageServer:
             except QuorateError as error:
                 self._replies.update(replies)
                 if membership.remaining():
-                    membership._port._warn(
-                        f"the group has not confirmed the replies to {[*replies]}: {error}"
-                    )
+                    self._port._warn(f"the group has not confirmed the replies to {[*replies]}: {error}")

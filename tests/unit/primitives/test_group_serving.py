@@ -17,8 +17,6 @@ from quorate.primitives.types.group.machine import DATA_BYTES_MAX, Op
 from tests.helpers.local_group import Group as RaftGroup
 from tests.helpers.local_port import LocalPort
 
-CLOCK = "quorate.primitives.types.group.handle_serving.perf_counter"
-
 
 class Scene:
     """A client that serves, and another one that sends."""
@@ -62,7 +60,7 @@ async def scene(nursery: trio.Nursery, autojump_clock: MockClock, monkeypatch: p
         return command(ref, op, *arguments, **options)
 
     monkeypatch.setattr(scene.port, "command", record)
-    monkeypatch.setattr(CLOCK, lambda: next(ticks) / 1e6)
+    monkeypatch.setattr(scene.port, "clock_seconds", lambda: next(ticks) / 1e6)
     return scene
 
 
@@ -101,10 +99,14 @@ async def test_a_stuck_handler_delays_neither_earlier_replies_nor_later_messages
 async def test_a_handler_that_computes_for_long_gives_the_rest_of_its_batch_to_others(
     scene: Scene, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    now = 0.0
+    monkeypatch.setattr(scene.port, "clock_seconds", lambda: now)
+
     async def compute(message: Message) -> None:
+        nonlocal now
         if message.value == 20:
             await scene.start(await scene.other.join("b"))
-            monkeypatch.setattr(CLOCK, count(1).__next__)
+            now += 2 * HOLD_SECONDS
 
     await scene.send(range(30))
     scene.nursery.start_soon((await scene.group.join("a")).serve, compute)
@@ -116,7 +118,7 @@ async def test_slow_handlers_take_nothing_ahead(scene: Scene, monkeypatch: pytes
     async def work(message: Message) -> None:
         await trio.sleep(0.03)
 
-    monkeypatch.setattr(CLOCK, trio.current_time)
+    monkeypatch.setattr(scene.port, "clock_seconds", trio.current_time)
     await scene.send(range(10))
     await scene.start(await scene.group.join("a"), work)
     await trio.sleep(1)

@@ -234,7 +234,7 @@ async def test_a_refusal_ends_the_call_with_its_own_error(pair: Pair, autojump_c
     ("options", "error", "text"),
     [
         ({"concurrency": 0}, ValueError, "at least 1 task at a time, not 0"),
-        ({"handler": "name"}, TypeError, "takes a task, not 'name'"),
+        ({"handler": "name"}, TypeError, "or a task, not 'name'"),
         ({"handler": lambda task: None}, TypeError, "must be `async def`"),
         ({"until": 5}, TypeError, "such as stop.wait, not 5"),
         ({"until": lambda: 1 / 0}, ZeroDivisionError, "by zero"),
