@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 import struct
-from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from types import TracebackType
@@ -143,57 +142,37 @@ class EventShape:
 
 
 class Listing:
-    """Tracks the progress of a watch's initial listing. Partitions are listed one after another, each in key
-    order.
+    """Tracks the progress of a watch's initial listing. Each partition is listed in key order, independently
+    of the others.
 
     Every page shows the state at one revision, and the watch is active before the first page is requested. An
     event is passed on if its key has been listed. Otherwise it is dropped, because a later page will show the
     key's newer state. So pages and events together always add up to the current state.
     """
 
-    __slots__ = (
-        "_done",
-        "_end",
-        "_filter",
-        "_initial_after",
-        "_is_prefix",
-        "_pending_partitions",
-        "after",
-        "held",
-    )
+    __slots__ = ("_filter", "_initial_after", "_is_prefix", "after")
 
     def __init__(self, filter: bytes, *, is_prefix: bool) -> None:
         self._filter: Final = filter
         self._is_prefix: Final = is_prefix
-        self._pending_partitions: deque[int] = deque()
-        self._done: set[int] = set()
         self._initial_after: Final = key_before(filter)
-        self._end = self._initial_after
-        """The last key that has been listed in the current partition."""
-        self.after = self._initial_after
-        """The next page starts after this key."""
-        self.held: deque[StreamEvent] = deque()
-        """Events of the current partition that are newer than the page being listed."""
+        self.after: Final[dict[int, bytes]] = {}
+        """The partitions that are not fully listed, each with the key after which its next page starts."""
 
     def begin(self, partitions: list[int]) -> None:
         """Sets the partitions to list."""
-        self._pending_partitions.extend(partitions)
+        self.after.update(dict.fromkeys(partitions, self._initial_after))
 
-    @property
-    def partition(self) -> int | None:
-        """The partition being listed; None when all are done."""
-        return self._pending_partitions[0] if self._pending_partitions else None
-
-    def accept_page(self, rows: list[tuple[bytes, bytes]], more: bool) -> list[tuple[bytes, bytes]]:
-        """Advances the listing by a page, and returns the rows that match the filter."""
-        matching_rows = [row for row in rows if self._matches_filter(row[0])]
-        last = rows[-1][0] if rows else self.after
+    def accept_page(
+        self, partition: int, rows: list[tuple[bytes, bytes]], more: bool
+    ) -> list[tuple[bytes, bytes]]:
+        """Advances a partition's listing by a page, and returns the rows that match the filter."""
+        last = rows[-1][0] if rows else self.after[partition]
         if more and not self._is_past(last):
-            self.after = self._end = last
+            self.after[partition] = last
         else:
-            self._done.add(self._pending_partitions.popleft())
-            self.after = self._end = self._initial_after
-        return matching_rows
+            del self.after[partition]
+        return [row for row in rows if self._matches_filter(row[0])]
 
     def _matches_filter(self, key: bytes) -> bool:
         return key.startswith(self._filter) if self._is_prefix else key == self._filter
@@ -207,11 +186,10 @@ class Listing:
     def has_listed(self, event: StreamEvent) -> bool:
         """Whether the event's key has been listed, so that the event must be passed on. Call it once for each
         event, in order."""
-        if event.partition in self._done:
+        after = self.after.get(event.partition)
+        if after is None:
             return True
-        if event.partition != self.partition:
-            return False
-        return event.key <= self._end if event.key else self._end != self._initial_after
+        return event.key <= after if event.key else after != self._initial_after
 
 
 class IndexListing(Listing):
@@ -233,7 +211,9 @@ class IndexListing(Listing):
         self._overlap = 0
         """How many already listed elements the next page repeats, in case some are removed meanwhile."""
 
-    def accept_page(self, rows: list[tuple[bytes, bytes]], more: bool) -> list[tuple[bytes, bytes]]:
+    def accept_page(
+        self, partition: int, rows: list[tuple[bytes, bytes]], more: bool
+    ) -> list[tuple[bytes, bytes]]:
         """Advances the listing by a page, and returns the rows that were not listed before."""
         new_rows: list[tuple[bytes, bytes]] = []
         if self._start > self.count:
@@ -242,17 +222,17 @@ class IndexListing(Listing):
             new_rows = rows[self.count - self._start :]
             self.count += len(new_rows)
             if not more:
-                self._done.add(self._pending_partitions.popleft())
+                del self.after[partition]
                 return new_rows
             if not new_rows:
                 self._overlap //= 2
         self._start = max(0, self.count - self._overlap)
-        self.after = _INDEX.pack(self._start - 1) if self._start else b""
+        self.after[partition] = _INDEX.pack(self._start - 1) if self._start else b""
         return new_rows
 
     def has_listed(self, event: StreamEvent) -> bool:
         """Whether the event concerns the listed elements, so that it must be passed on."""
-        if event.partition in self._done:
+        if not self.after:
             return True
         if not event.key:
             had_any = self.count > 0

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
+from functools import partial
+from itertools import islice
 from types import TracebackType
-from typing import Any, ClassVar, Final, Generic, Protocol, runtime_checkable
+from typing import Any, ClassVar, Final, Generic, NamedTuple, Protocol, runtime_checkable
 
 from typing_extensions import TypeForm
 
-from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, Handle, ReadLevel
+from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, Handle, ReadLevel, run_concurrently
 from quorate.primitives.handles.lasting import PATIENCE, Patience
+from quorate.primitives.handles.many import PARTITIONS_AT_ONCE
 from quorate.primitives.handles.marks import WAIT, single_request
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.values import UNTYPED, Codec, V, codec_of
@@ -30,10 +33,19 @@ from quorate.primitives.wire.codec import Key, encode_key
 from quorate.primitives.wire.limits import PAGE_ROWS_MAX
 from quorate.primitives.wire.pages import decode_page
 from quorate.primitives.wire.position import Position
+from quorate.primitives.wire.records import Answer
 
 BUFFER_BYTES_MAX: Final = 1 << 30
 _SINGLE_KEY_PAGE_ROWS: Final = 4
 """The page size when listing a single key. The page starts just before the key, so a few rows suffice."""
+
+
+class _Page(NamedTuple):
+    """A page of an initial listing that has arrived, and waits for its turn."""
+
+    answer: Answer
+    later_events: list[StreamEvent]
+    """The partition's events that are newer than the page, and so must follow it."""
 
 
 @runtime_checkable
@@ -71,6 +83,7 @@ class Watch(Generic[V]):
         "_is_prefix",
         "_kind_names",
         "_listing",
+        "_pages",
         "_port",
         "_progress",
         "_ready",
@@ -116,6 +129,7 @@ class Watch(Generic[V]):
             self._listing = (
                 IndexListing() if shape.is_indexed else Listing(self._filter, is_prefix=self._is_prefix)
             )
+        self._pages: Final[dict[int, _Page]] = {}
         self._progress: Final = progress
         self._ready: deque[Event[V]] = deque()
         self._stream: Final = (stream or port.watch)(
@@ -212,32 +226,44 @@ class Watch(Generic[V]):
         return None if event is None else self._decode_event(event)
 
     async def _list_next_page(self, listing: Listing) -> None:
-        """Reads the next page of the listing. Drops events for keys that are not listed yet, because a later
-        page will show those keys."""
+        """Passes on the next page of the listing. Pages are fetched together but passed on one by one, so
+        that the stream's buffer is drained after each, and only one is decoded at a time."""
         self._drain(listing)
-        partition = listing.partition
-        if self._ready or partition is None:
-            if partition is None:
-                self._end_listing()
-            return
-        shape = self._shape
-        if shape.page is None or shape.row is None:
-            return
-        args = [listing.after, PAGE_ROWS_MAX if self._is_prefix else _SINGLE_KEY_PAGE_ROWS, True]
-        answer = await self._port.query(self._ref, shape.page, args, partition=partition)
-        if answer is None:  # The primitive was deleted meanwhile; the stream reports that.
-            self._listing = None
-            return
-        # Events up to the answer's revision are older than the page, so they come first.
-        rows, more = decode_page(answer.result)
-        self._drain(listing, until=answer.revision)
-        for key, content in listing.accept_page(rows, more):
-            decoded = shape.row(key, content)
-            if decoded is None:
-                continue
-            value, revision = decoded
-            self._ready.append(Event("listed", shape.key(key), value, None, revision, partition))
-        self._drain(listing)
+        if not listing.after:
+            self._end_listing()
+        elif self._pages:
+            self._pass_on_page(listing, next(iter(self._pages)))
+        elif not self._ready:
+            await self._fetch_pages(listing)
+
+    async def _fetch_pages(self, listing: Listing) -> None:
+        """Fetches the next page of several partitions at once."""
+        op, rows = self._shape.page, PAGE_ROWS_MAX if self._is_prefix else _SINGLE_KEY_PAGE_ROWS
+        assert op is not None
+        starts = dict(islice(listing.after.items(), PARTITIONS_AT_ONCE))
+        answers = await run_concurrently(
+            [
+                partial(self._port.query, self._ref, op, [after, rows, True], partition=partition)
+                for partition, after in starts.items()
+            ]
+        )
+        for partition, answer in zip(starts, answers, strict=True):
+            if answer is None:  # The primitive was deleted meanwhile; the stream reports that.
+                self._listing = None
+                return
+            self._pages[partition] = _Page(answer, [])
+
+    def _pass_on_page(self, listing: Listing, partition: int) -> None:
+        shape, (answer, later_events) = self._shape, self._pages.pop(partition)
+        assert shape.row is not None
+        try:
+            for key, content in listing.accept_page(partition, *decode_page(answer.result)):
+                if (decoded := shape.row(key, content)) is not None:
+                    value, revision = decoded
+                    self._ready.append(Event("listed", shape.key(key), value, None, revision, partition))
+        finally:  # A row that does not fit the handle's type must not cost the reader these events.
+            for event in later_events:
+                self._enqueue_if_listed(listing, event)
 
     def _end_listing(self) -> None:
         """Ends the initial listing, because it is complete or there is nothing to list."""
@@ -245,15 +271,13 @@ class Watch(Generic[V]):
         if self._progress:
             self._ready.append(Event("progress"))
 
-    def _drain(self, listing: Listing, until: int | None = None) -> None:
-        """Moves the stream's buffered events to the ready queue. Events of the partition being listed are
-        held back if their revision is above ``until``."""
-        held = listing.held
-        while held and (until is None or held[0].revision <= until):
-            self._enqueue_if_listed(listing, held.popleft())
+    def _drain(self, listing: Listing) -> None:
+        """Moves the stream's buffered events to the ready queue, or behind the waiting page that they follow.
+        Drops events for keys that are not listed yet, because a page will show those keys."""
         while (event := self._stream.pop()) is not None:
-            if event.partition == listing.partition and until is not None and event.revision > until:
-                held.append(event)
+            page = self._pages.get(event.partition)
+            if page is not None and event.revision > page.answer.revision:
+                page.later_events.append(event)
             else:
                 self._enqueue_if_listed(listing, event)
 
@@ -336,7 +360,8 @@ class KeyedHandle(WatchedHandle, Generic[V]):
           with the prefix. Events that concern all keys always come.
         - ``position`` continues where another watch stopped, or after what a client has seen.
         - ``initial`` first lists the existing entries as ``listed`` events, then continues without gap or
-          repetition. Changes of keys that are already listed may come in between.
+          repetition. Changes of keys that are already listed may come in between, and the partitions take
+          turns.
         - ``previous`` adds the values that were replaced.
         - ``progress`` adds a ``progress`` event after the listing, even if the listing is empty. It also adds
           one, at most once a second, when ``position`` has advanced without an event.

@@ -200,6 +200,40 @@ async def test_existing_entries_are_listed_first(m: Map, autojump_clock: MockClo
             m.watch(buffer_bytes=size)  # type: ignore[arg-type]  # what is tried
 
 
+class CountingPort(LocalPort):
+    """Counts queries."""
+
+    queries = 0
+
+    async def query(self, *arguments: Any, **options: Any) -> Any:
+        self.queries += 1
+        return await super().query(*arguments, **options)
+
+
+async def test_a_listing_keeps_at_most_a_page_each_of_sixteen_partitions() -> None:
+    port = CountingPort(Group())
+    m = Map(port, "", "m", partitions=40)
+    await m.put_many(dict.fromkeys(range(1000)))
+    async with m.watch(initial=True) as events:
+        partitions = set()
+        for _ in range(1000):
+            partitions.add((await anext(events)).partition)
+            assert port.queries < len(partitions) + 16
+    assert port.queries == 40
+
+
+async def test_a_change_follows_a_page_that_was_fetched_before_it(port: LocalPort) -> None:
+    m = Map(port, "", "m")
+    await m.put_many(dict.fromkeys(range(100), "old"))
+    async with m.watch(initial=True) as events:
+        seen = await received(events, 1)
+        await m.put_many(dict.fromkeys(range(100), "new"))
+        seen += await received(events, 199)
+    for key in range(100):
+        history = [(event.kind, event.value) for event in seen if event.key == key]
+        assert history == [("listed", "old"), ("put", "new")]
+
+
 @pytest.mark.long("seeds", but_first=True)
 @pytest.mark.parametrize("seed", range(8))
 async def test_listing_and_changes_together_make_the_state(m: Map, seed: int) -> None:

@@ -99,10 +99,10 @@ def test_an_event_is_passed_on_after_its_key_was_listed() -> None:
     listing.begin([0, 1])
     assert not listing.has_listed(event(b"a"))
     assert not listing.has_listed(event(b""))
-    assert listing.accept_page([(b"a", b""), (b"c", b"")], True) == [(b"a", b""), (b"c", b"")]
+    assert listing.accept_page(0, [(b"a", b""), (b"c", b"")], True) == [(b"a", b""), (b"c", b"")]
     assert [listing.has_listed(event(key)) for key in (b"a", b"b", b"c", b"d", b"")] == [1, 1, 1, 0, 1]
     assert not listing.has_listed(event(b"a", 1))
-    listing.accept_page([], False)
+    listing.accept_page(0, [], False)
     assert listing.has_listed(event(b"z"))
     assert not listing.has_listed(event(b"a", 1))
 
@@ -110,16 +110,16 @@ def test_an_event_is_passed_on_after_its_key_was_listed() -> None:
 def test_a_listing_of_a_prefix_ends_after_it() -> None:
     listing = Listing(b"ab", is_prefix=True)
     listing.begin([3])
-    assert listing.after == key_before(b"ab") < b"ab"
+    assert listing.after[3] == key_before(b"ab") < b"ab"
     rows = [(b"aa\xff\xff", b""), (b"ab", b""), (b"abc", b"")]
-    assert [key for key, _ in listing.accept_page(rows, True)] == [b"ab", b"abc"]
-    assert listing.partition == 3
-    listing.accept_page([(b"ac", b"")], True)
-    assert listing.partition is None
+    assert [key for key, _ in listing.accept_page(3, rows, True)] == [b"ab", b"abc"]
+    assert listing.after == {3: b"abc"}
+    listing.accept_page(3, [(b"ac", b"")], True)
+    assert not listing.after
 
 
 def test_a_listing_of_a_key_ends_with_it() -> None:
     listing = Listing(b"ab", is_prefix=False)
     listing.begin([3])
-    assert [key for key, _ in listing.accept_page([(b"ab", b""), (b"abc", b"")], True)] == [b"ab"]
-    assert listing.partition is None
+    assert [key for key, _ in listing.accept_page(3, [(b"ab", b""), (b"abc", b"")], True)] == [b"ab"]
+    assert not listing.after
