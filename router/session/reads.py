@@ -106,8 +106,9 @@ class ReplicaReads:
         for group_id, reads in list(self._groups.items()):
             if reads.is_idle:
                 del self._groups[group_id]
-            elif len(reads.waiting):
-                link = self._pick(now_ms, group_id)
+            elif (first := reads.waiting.first()) is not None:
+                # The preview of a lookup (``names.py``) is not worth another connection.
+                link = self._pick(now_ms, group_id, dials=first.entry is None or len(reads.waiting) > 1)
                 if link is not None:
                     if not self._connections.fill(now_ms, reads, link):
                         self._connections.wake_by(now_ms, now_ms + ROOM_RETRY_MS)
@@ -120,10 +121,10 @@ class ReplicaReads:
                     break
         return _make_linearizable(leader_calls)
 
-    def _pick(self, now_ms: int, group: GroupId) -> NodeLink | None:
+    def _pick(self, now_ms: int, group: GroupId, *, dials: bool) -> NodeLink | None:
         """Returns a usable connection to a node with a replica of the group, or None. Each client tries the
-        nodes in its own pseudo-random order, which spreads the reads. If a preferred node is not connected,
-        this method dials it for later use."""
+        nodes in its own pseudo-random order, which spreads the reads. With ``dials``, this method dials
+        a preferred node that is not connected, for later use."""
         routes = self._connections.routes
         for node in sorted(replica_nodes(self._context.shard_map, group), key=self._rank):
             if self._avoided.get((group, node), 0) > now_ms:
@@ -131,7 +132,8 @@ class ReplicaReads:
             link = routes.nodes.get(node)
             if link is not None and link.is_healthy:
                 return link
-            self._connections.dial_node(now_ms, node)
+            if dials:
+                self._connections.dial_node(now_ms, node)
         return None
 
     def _rank(self, node: NodeId) -> int:

@@ -7,11 +7,11 @@ import pytest
 from quorate.primitives.errors import Code, PermissionDenied, ProtocolError, QuotaExceeded
 from quorate.primitives.host.partitions.catalog import CatalogEntry, CatalogOp, encode_catalog_entry
 from quorate.primitives.types.counter.machine import Op
-from quorate.primitives.wire.records import Kind, Type, decode_command, decode_query, encode_answer
+from quorate.primitives.wire.records import Kind, Read, Type, decode_command, decode_query, encode_answer
 from tests.helpers.router_driver import MAP, Driver, counter, number
 from tests.helpers.router_model import ModelCluster
 
-LOOKUP, CREATE = CatalogOp.LOOKUP, CatalogOp.CREATE
+LOOKUP, CREATE, PREVIEW = CatalogOp.LOOKUP, CatalogOp.CREATE, "preview"
 
 
 def add(driver, name):
@@ -28,7 +28,7 @@ def new_client(codes, result=b""):
     def operation(connection, request, group, record):
         decode = {Kind.QUERY: decode_query, Kind.COMMAND: decode_command}.get(record[0])
         if decode and (call := decode(record)).type == Type.CATALOG:
-            asked.append(call.op)
+            asked.append(PREVIEW if getattr(call, "read", None) == Read.SEQUENTIAL else call.op)
             if call.op in codes:
                 connection.answer(
                     request, encode_answer(codes[call.op], 0, result or b"operation %d" % call.op)
@@ -43,10 +43,10 @@ def new_client(codes, result=b""):
 def test_writes_look_their_names_up_until_one_is_missing() -> None:
     driver, asked = new_client({})
     add(driver, "old")
-    assert asked == [LOOKUP]
+    assert asked == [PREVIEW, LOOKUP]
     add(driver, "new")
     add(driver, "newer")
-    assert asked == [LOOKUP, LOOKUP, CREATE, CREATE]
+    assert asked == [PREVIEW, LOOKUP, LOOKUP, CREATE, CREATE]
     assert [number(driver, counter(name)) for name in ("old", "new", "newer")] == [2, 1, 1]
 
 
@@ -61,7 +61,7 @@ def test_a_write_whose_lookup_is_refused_gets_the_refusal_of_create(code, error)
         number(driver, counter("old"))
     with pytest.raises(error, match=f"operation {CREATE}"):
         add(driver, "old")
-    assert asked == [LOOKUP, LOOKUP, CREATE]
+    assert asked == [LOOKUP, PREVIEW, LOOKUP, CREATE]
 
 
 def test_a_quota_of_names_refuses_only_a_new_name() -> None:
@@ -76,5 +76,5 @@ def test_a_write_does_not_go_to_a_primitive_that_is_being_deleted() -> None:
         {LOOKUP: Code.OK}, encode_catalog_entry(CatalogEntry(1, MAP, 4, b"", deleting=True))
     )
     add(driver, "reused")
-    assert asked == [LOOKUP, CREATE]
+    assert asked == [PREVIEW, LOOKUP, CREATE]
     assert number(driver, counter("reused")) == 1
