@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import cache, partial
+from itertools import batched
 from typing import Final, NamedTuple
 
 from quorate.ops.transfer.lines import Fields, Line
@@ -15,6 +16,7 @@ from quorate.ops.transfer.sources import LiveSource
 from quorate.primitives import registry
 from quorate.primitives.errors import Deleted
 from quorate.primitives.handles.handle import run_concurrently
+from quorate.primitives.handles.many import PARTITIONS_AT_ONCE
 from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.host.partitions.numbering import NameMark
 from quorate.primitives.host.requests import command
@@ -90,5 +92,5 @@ async def _raise_mark(cluster: LiveSource, mark: Mark) -> None:
     number = min(mark.number, NUMBER_MAX) if mark.type_name in _SEQUENTIAL_NAMES else mark.number
     advance = partial(cluster.client.command, primitive.ref, op, [number], b"")
     with suppress(Deleted):  # The next primitive of that name starts from the mark.
-        for partition in range(primitive.found.partitions or 1):
-            await cluster.call(partial(advance, partition=partition))
+        for batch in batched(range(primitive.found.partitions or 1), PARTITIONS_AT_ONCE, strict=False):
+            await run_concurrently([partial(cluster.call, partial(advance, partition=one)) for one in batch])

@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 import trio
@@ -19,6 +20,7 @@ from quorate.ops.cli.exits import Failure
 from quorate.ops.cli.progress import Progress
 from quorate.ops.commands.cluster.survey import status_of
 from quorate.primitives.errors import OutcomeUnknown, Overloaded, ProtocolError, QuorateError, Unavailable
+from quorate.primitives.handles.handle import run_concurrently
 from quorate.primitives.wire.ids import SYSTEM_GROUP
 from quorate.router.client.client import Client
 from quorate.router.wire.answers import Cluster, NodeObservation
@@ -53,12 +55,15 @@ async def move_leaderships(client: Client) -> Cluster:
                 progress.set_completed(total - len(moves), total)
                 if not moves:
                     return cluster
-                for group, node in list(moves.items())[:TRANSFERS_PER_POLL]:
-                    # The group may be electing a leader or changing its members. The next poll shows the
-                    # outcome.
-                    with suppress(Unavailable, Overloaded, OutcomeUnknown, ProtocolError):
-                        await client.admin("group-transfer", group, node)
+                batch = list(moves.items())[:TRANSFERS_PER_POLL]
+                await run_concurrently([partial(_transfer, client, *move) for move in batch])
             await trio.sleep(POLL_S)
+
+
+async def _transfer(client: Client, group: int, node: int) -> None:
+    # The group may be electing a leader or changing its members. The next poll shows the outcome.
+    with suppress(Unavailable, Overloaded, OutcomeUnknown, ProtocolError):
+        await client.admin("group-transfer", group, node)
 
 
 async def wait_until_drained(client: Client, host: str) -> list[int]:

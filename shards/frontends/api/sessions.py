@@ -26,6 +26,7 @@ from typing import Any, Final, NamedTuple, Protocol
 import trio
 
 from quorate.primitives.errors import ClientClosed, Overloaded, QuorateError, SessionLost
+from quorate.primitives.handles.handle import run_concurrently
 from quorate.primitives.handles.holding import RELEASED, Held, Interrupted
 from quorate.primitives.types.election.handle import Term
 from quorate.primitives.types.lock.handle import Grant, HeldLocks
@@ -526,10 +527,14 @@ class Session:
 
     async def _forfeit(self, held: Held) -> None:
         """Ends locks that the program has not released, so that their delays apply."""
-        for grant in held._grants if isinstance(held, HeldLocks) else [held]:
-            if isinstance(grant, Grant) and held.remaining():
-                with suppress(QuorateError):  # Such as UpgradeNeeded. An ordinary release follows.
-                    await self.client.command(grant._ref, LockOp.FORFEIT, [grant.token], carry_on=True)
+
+        async def forfeit(grant: Grant) -> None:
+            with suppress(QuorateError):  # Such as UpgradeNeeded. An ordinary release follows.
+                await self.client.command(grant._ref, LockOp.FORFEIT, [grant.token], carry_on=True)
+
+        if held.remaining():
+            grants = held._grants if isinstance(held, HeldLocks) else [held]
+            await run_concurrently([partial(forfeit, one) for one in grants if isinstance(one, Grant)])
 
     @staticmethod
     async def _wait_until_dropped(dropped: trio.Event) -> None:
