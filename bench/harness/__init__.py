@@ -1,7 +1,8 @@
 """Starts processes, parses arguments and writes reports for ``verify/`` and ``load/``.
 
 ``launcher.py`` starts every server and load generator; trio tasks use ``launcher_async.py`` instead. The
-ports come from ``ports.py``. These classes use those modules to build clusters:
+ports come from ``ports.py``, and distance from ``delays.py``. These classes use those modules to build
+clusters:
 
 - ``NodeProcess`` and ``Cluster`` in ``nodes/``: each node is a ``quorate serve`` that starts and stops
   separately

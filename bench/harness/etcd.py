@@ -72,11 +72,19 @@ def build_member() -> Path:
     return program
 
 
-def command(names: list[str], clients: list[int], peers: list[int], number: int, data: Path) -> list[str]:
+def command(
+    names: list[str],
+    clients: list[int],
+    peers: list[int],
+    number: int,
+    data: Path,
+    listen: tuple[int, int] | None = None,
+) -> list[str]:
     """Returns the command line of the server at index ``number``. ``clients`` and ``peers`` are the ports of
-    all servers."""
+    all servers. If those belong to relays, ``listen`` has the server's own client port and peer port."""
     cluster = ",".join(f"{name}=http://127.0.0.1:{port}" for name, port in zip(names, peers, strict=True))
     client, peer = f"http://127.0.0.1:{clients[number]}", f"http://127.0.0.1:{peers[number]}"
+    own_client, own_peer = (client, peer) if listen is None else (f"http://127.0.0.1:{one}" for one in listen)
     return [
         find_etcd() or "etcd",
         "--name",
@@ -84,11 +92,11 @@ def command(names: list[str], clients: list[int], peers: list[int], number: int,
         "--data-dir",
         str(data),
         "--listen-client-urls",
-        client,
+        own_client,
         "--advertise-client-urls",
         client,
         "--listen-peer-urls",
-        peer,
+        own_peer,
         "--initial-advertise-peer-urls",
         peer,
         "--initial-cluster",

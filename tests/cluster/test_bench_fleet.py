@@ -14,6 +14,7 @@ from quorate.bench.load.runs.loader import CALL_WORKLOADS, measure
 from quorate.bench.load.runs.recording import LoaderArguments
 from quorate.bench.load.runs.registry import SUBJECTS
 from quorate.bench.load.runs.results import Shape, read_run
+from quorate.bench.load.runs.workloads import SESSION_WORKLOADS
 from quorate.router.client.client import connect
 from quorate.testing import Node
 from tests.helpers.devprocess import quorate
@@ -22,7 +23,7 @@ from tests.helpers.waiting import GUARD_S
 pytestmark = [pytest.mark.cluster, pytest.mark.long("laboratory")]
 
 
-@pytest.mark.parametrize("workload", [name for name in CALL_WORKLOADS if name != "sessions"])
+@pytest.mark.parametrize("workload", [name for name in CALL_WORKLOADS if name not in SESSION_WORKLOADS])
 async def test_every_load_is_answered_through_several_clients(node: Node, workload: str) -> None:
     shape, marks = Shape(workload=workload, callers=4, clients=3, keys=20), list[str]()
     arguments = LoaderArguments(target=node.url, shape=shape, seconds=0.1, warm_up=0.0)

@@ -9,11 +9,18 @@ from quorate.bench.load.runs.choices import MixedOperation, key_chooser, pair_ch
 from quorate.bench.load.runs.loops import Operation
 from quorate.bench.load.runs.recording import key_name, key_names, keys_per_batch, value_of
 from quorate.bench.load.runs.results import Shape
-from quorate.bench.load.runs.workloads import DRAINS, TRANSFERS
+from quorate.bench.load.runs.workloads import (
+    ATOMIC_KEYS,
+    ATOMIC_WORKLOADS,
+    BALANCE_WORKLOADS,
+    DRAINS,
+    SESSION_WORKLOADS,
+)
 from quorate.bench.load.targets.names import Prefixed, caller_name
 from quorate.bench.load.targets.preparation import ENTRY_WORKLOADS, Preparation
 from quorate.primitives.handles.handle import LINEARIZABLE, SEQUENTIAL, ReadLevel, run_concurrently
 from quorate.primitives.handles.steps import NotApplied
+from quorate.primitives.transactions.atomically import Transaction
 from quorate.primitives.types.group.handle import Membership
 from quorate.primitives.types.kv.handle import Check, Put
 from quorate.primitives.types.kv.machine import STEPS_MAX
@@ -54,7 +61,7 @@ async def prepare(
             else client.sorted_map("bench-sorted")
         )
         await fill(shape, lambda keys: target.put_many({key: value() for key in keys}), batch_size)
-    elif shape.workload in TRANSFERS:
+    elif shape.workload in BALANCE_WORKLOADS:
         balances = open_accounts(client, shape)
         await fill(shape, lambda keys: balances.put_many(dict.fromkeys(keys, 0)), _BARE_KEYS_PER_CALL)
     elif shape.workload == "counter":
@@ -129,8 +136,10 @@ def make_operation(client: Openers, url: str, shape: Shape, caller: int, prefix:
         "transaction": _make_shop_transaction,
         "transfer": _make_transfer,
         "transfer-pinned": _make_transfer,
+        **dict.fromkeys(ATOMIC_WORKLOADS, _make_atomic_update),
+        "cached": _make_cache_start,
     }
-    if shape.workload == "sessions":
+    if shape.workload in SESSION_WORKLOADS:
         return _make_session_cycle(url, shape, caller, prefix)
     return factories[shape.workload](Prefixed(client, prefix), shape, caller)
 
@@ -369,11 +378,34 @@ def _make_transfer(client: Openers, shape: Shape, caller: int) -> Operation:
     return transfer
 
 
+def _make_atomic_update(client: Openers, shape: Shape, caller: int) -> Operation:
+    accounts, sample, keys = open_accounts(client, shape), random.Random(caller).sample, key_names(shape.keys)
+
+    async def update(transaction: Transaction, chosen: list[str]) -> None:
+        balances = await transaction.get_many(accounts, chosen)
+        if shape.workload == "atomically":
+            for key, balance in balances.items():
+                transaction.put(accounts, key, balance + 1)
+
+    return lambda: client.atomically(update, sample(keys, ATOMIC_KEYS))
+
+
+def _make_cache_start(client: Openers, shape: Shape, caller: int) -> Operation:
+    entries = open_entries(client, shape)
+
+    async def start_cache() -> None:
+        async with entries.cached():
+            pass
+
+    return start_cache
+
+
 def _make_session_cycle(url: str, shape: Shape, caller: int, prefix: str) -> Operation:
     draw = random.Random(caller).randrange
 
-    async def connect_and_get() -> None:
+    async def connect_and_call() -> None:
         async with connect(url) as client:
-            await open_entries(Prefixed(client, prefix), shape).get(key_name(draw(shape.keys)))
+            entries, key = open_entries(Prefixed(client, prefix), shape), key_name(draw(shape.keys))
+            await (entries.get(key) if shape.workload == "sessions" else entries.put(key, value_of(shape)))
 
-    return connect_and_get
+    return connect_and_call

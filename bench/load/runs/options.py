@@ -9,7 +9,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from quorate.bench.load.runs.results import Shape
-from quorate.bench.load.runs.workloads import TRANSFERS, WORKLOADS
+from quorate.bench.load.runs.workloads import ATOMIC_KEYS, ATOMIC_WORKLOADS, TRANSFERS, WORKLOADS
 
 DISTRIBUTIONS: Final = ("uniform", "zipfian")
 DATA_OPTIONS: Final = ("distribution", "read_share", "incompressible")
@@ -85,6 +85,8 @@ def check_options(shape: Shape) -> None:
             raise ValueError(f"{format_flag(name)} does not apply to {shape.workload}; {remedy}")
     if shape.workload in TRANSFERS and shape.keys < 2:
         raise ValueError(f"--keys {shape.keys}: a transfer needs two keys; choose at least 2")
+    if shape.workload in ATOMIC_WORKLOADS and shape.keys < ATOMIC_KEYS:
+        raise ValueError(f"--keys {shape.keys}: too few for {shape.workload}; choose at least {ATOMIC_KEYS}")
     if shape.leases and (workload.holds or not workload.spreads):
         raise ValueError(
             f"--leases does not apply to {shape.workload}, which makes its own clients; leave it out"

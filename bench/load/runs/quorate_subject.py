@@ -28,7 +28,7 @@ from quorate.bench.load.runs.options import DATA_OPTIONS, OPTIONS
 from quorate.bench.load.runs.recording import LoaderArguments
 from quorate.bench.load.runs.results import Shape
 from quorate.bench.load.runs.subjects import Cluster
-from quorate.bench.load.runs.workloads import HOLDING_MODULE, HOLDING_WORKLOADS
+from quorate.bench.load.runs.workloads import HOLDING_MODULE, HOLDING_WORKLOADS, SESSION_WORKLOADS
 from quorate.bench.load.targets.connections import connect_node
 from quorate.primitives.errors import QuorateError
 from quorate.router.addresses import parse_url
@@ -330,7 +330,7 @@ QUORATE_TLS: Final = QuorateSubject(
 QUORATE_EMBEDDED: Final = EmbeddedSubject(
     "quorate-embedded",
     "Quorate, embedded",
-    workloads=frozenset(loader.CALL_WORKLOADS) - {"sessions"},
+    workloads=frozenset(loader.CALL_WORKLOADS) - set(SESSION_WORKLOADS),
     spreads=False,
     options=DATA_OPTIONS,
     nodes=1,

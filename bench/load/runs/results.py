@@ -47,6 +47,10 @@ class Shape(msgspec.Struct, frozen=True, kw_only=True):
     """The number of connections that receive each event in the ``fanout`` workload."""
     idle_watchers: int = 0
     """The number of additional clients, in another process, that watch a key which never changes."""
+    delay_ms: float = 0.0
+    """The round-trip time between the nodes' zones; 0 without zones. See ``zones.py``."""
+    beside: str = ""
+    """With zones, the node in the load's zone: ``leader`` or ``follower``."""
 
 
 class Interval(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -254,6 +254,8 @@ def describe_step(step: Step) -> str:
         parts.append(f"{shape.clients} clients")
     if shape.rate is not None:
         parts.append(f"{shape.rate:g} a second")
+    if shape.beside:
+        parts.append(f"beside the {shape.beside}")
     parts.append(f"{shape.value_bytes} bytes, {shape.groups} groups, repeat {step.repeat + 1}")
     return ", ".join(parts)
 

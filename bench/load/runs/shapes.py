@@ -50,6 +50,8 @@ DIMENSIONS: Final = (
     ),
     Dimension("leases", "leases", lambda has_leases: "with leases" if has_leases else "without leases"),
     Dimension("processes", "load processes", lambda count: f"{count} process{'es' if count > 1 else ''}"),
+    Dimension("delay_ms", "delay between nodes", "{:g} ms between nodes".format),
+    Dimension("beside", "place of the load", lambda node: node and f"beside the {node}"),
 )
 """All properties in which shapes can differ, except the workload."""
 
@@ -72,6 +74,8 @@ def notable_dimensions(shape: Shape) -> list[Dimension]:
         *non_default_options(shape),
         *(["clients"] if shape.clients > 1 else []),
     }
+    if not shape.delay_ms:
+        implied |= {"delay_ms", "beside"}
     if shape.workload == "fanout":
         implied.discard("watchers")
     return [one for one in DIMENSIONS if one.name not in implied]

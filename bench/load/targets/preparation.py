@@ -19,7 +19,7 @@ from quorate.bench.harness.arguments import show
 from quorate.bench.load.runs.progress import PROGRESS_PREFIX
 from quorate.bench.load.runs.recording import KEY_BYTES, LoaderArguments, LoadFailed, key_names
 from quorate.bench.load.runs.results import Shape
-from quorate.bench.load.runs.workloads import DRAINS, TRANSFERS
+from quorate.bench.load.runs.workloads import BALANCE_WORKLOADS, DRAINS, SESSION_WORKLOADS
 
 ANSWER_SECONDS: Final = 15.0
 """The timeout of one call. It allows for a failover."""
@@ -28,7 +28,7 @@ BURST_BYTES: Final = 1 << 18
 without waiting."""
 TASKS_WAITING: Final = 10_000
 """The number of tasks that the work-queue workloads keep waiting in their queue."""
-ENTRY_WORKLOADS: Final = ("write", "read", "read-sequential", "mixed", "sessions")
+ENTRY_WORKLOADS: Final = ("write", "read", "read-sequential", "mixed", "cached", *SESSION_WORKLOADS)
 """The workloads that all use the same map of entries."""
 _WORKLOADS_WITH_KEYS: Final = (
     *ENTRY_WORKLOADS,
@@ -37,7 +37,7 @@ _WORKLOADS_WITH_KEYS: Final = (
     "sorted-map",
     "sorted-set",
     "kv",
-    *TRANSFERS,
+    *BALANCE_WORKLOADS,
 )
 
 

@@ -29,6 +29,7 @@ from quorate.bench.load.runs.results import Failed, MachineInfo, Measurement, Ru
 from quorate.bench.load.runs.runner import Runner, build_subject_info
 from quorate.bench.load.runs.subjects import Subject
 from quorate.bench.load.runs.workloads import WORKLOADS
+from quorate.bench.load.runs.zones import ZONED_SUBJECTS, ZonedSubject, in_both_places
 from quorate.bench.load.targets.capacity import FIRST_RATE, USUAL_STEPS
 from quorate.bench.load.targets.preparation import prepared_keys
 from quorate.bench.load.targets.running import RunningCluster
@@ -74,6 +75,7 @@ OPTION_MAXIMUMS: Final = {
 """The largest value of each numeric option that the load generators and servers support."""
 _DEFAULT_NODES: Final = 3
 _DEFAULT_GROUPS: Final = (16,)
+_DEFAULT_IN_ZONES: Final = (QUORATE, SUBJECTS["etcd"])
 _HISTOGRAM_MODULE: Final = "hdrh"
 _MEMORY_FILE_SYSTEMS: Final = ("tmpfs", "ramfs")
 """File system types that keep their data in memory."""
@@ -119,6 +121,7 @@ def run(
     idle_watchers: Whole = 0,
     processes: Positive = 1,
     nodes: Positive = _DEFAULT_NODES,
+    delay: Seconds | None = None,
     tls: bool = False,
     data: Directory | None = None,
     output: OutputFile = None,
@@ -175,8 +178,9 @@ def run(
         The workloads: write, read, read-sequential, mixed, counter, lock, lock-contended, semaphore,
         read-write-lock, latch, barrier, id-generator, group, election, queue, work-queue, drain,
         drain-transact, submit, submit-bulk, serve, serve-calm, serve-lanes, serve-blocked, counter-map,
-        multimap, sorted-map, sorted-set, tree, log, kv, transaction, transfer, transfer-pinned, fanout,
-        sessions, recovery, values, hold, hold-kill or hold-restart.
+        multimap, sorted-map, sorted-set, tree, log, kv, transaction, transfer, transfer-pinned, atomically,
+        atomically-read, cached, fanout, sessions, sessions-write, recovery, values, hold, hold-kill or
+        hold-restart.
     callers
         Number of concurrent calls. Default: depends on the workload.
     clients
@@ -229,6 +233,10 @@ def run(
         have this option; those in Go use all CPUs anyway.
     nodes
         Number of nodes in each cluster.
+    delay
+        Put each node into its own zone, with this round-trip time between zones, such as 30ms. Each load then
+        runs beside the leader and beside a follower. Only for quorate, quorate-asyncio and etcd's subjects;
+        the default is quorate and etcd. The workloads recovery and hold* are left out.
     tls
         Also measure Quorate with TLS, as the system quorate-tls, which takes turns with the others.
     data
@@ -275,6 +283,7 @@ def run(
             subjects=subjects,
             tls=tls,
             data=data,
+            delay=delay,
             nodes=nodes != _DEFAULT_NODES,
         )
         _check_no_node_kills(workloads)
@@ -326,6 +335,9 @@ def run(
         systems: list[Subject] = (
             [running_cluster] if running_cluster else _select_subjects(subjects or DEFAULT_SUBJECTS, tls=tls)
         )
+        if delay:
+            systems = _put_into_zones(systems if subjects or tls else _DEFAULT_IN_ZONES, nodes, delay)
+            load_shapes = in_both_places(load_shapes, delay)
         usable_systems = _filter_capable(systems, load_shapes, are_named=subjects is not None)
         began = datetime.now(UTC)
         path = output or Path(f"bench-{began:%Y%m%d-%H%M%S}.json")
@@ -351,6 +363,7 @@ def run(
                 value_bytes=value_bytes,
                 keys=keys,
                 nodes=None if running_cluster else nodes,
+                delay=delay,
                 clients=clients,
                 contenders=contenders,
                 max_p99=max_p99,
@@ -438,6 +451,16 @@ def _select_subjects(names: Sequence[str], *, tls: bool) -> list[Subject]:
     if QUORATE.name in selected and QUORATE_NOPAXOS.name in selected:
         selected.update(dict.fromkeys(subject.name for subject in LOSSY))
     return [SUBJECTS[name] for name in selected]
+
+
+def _put_into_zones(subjects: Sequence[Subject], nodes: int, round_trip_s: float) -> list[Subject]:
+    if nodes < 2:
+        raise UsageError("--delay needs a follower; choose at least 2 --nodes")
+    for subject in subjects:
+        if subject.name not in ZONED_SUBJECTS:
+            supported = ", ".join(ZONED_SUBJECTS)
+            raise UsageError(f"{subject.name} does not support --delay; choose --subjects from {supported}")
+    return [ZonedSubject(subject, round_trip_s) for subject in subjects]
 
 
 def _filter_capable(
