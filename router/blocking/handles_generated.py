@@ -490,7 +490,8 @@ class KeyedHandle(Handle, Generic[V]):
           with the prefix. Events that concern all keys always come.
         - ``position`` continues where another watch stopped, or after what a client has seen.
         - ``initial`` first lists the existing entries as ``listed`` events, then continues without gap or
-          repetition. Changes of keys that are already listed may come in between.
+          repetition. Changes of keys that are already listed may come in between, and the partitions take
+          turns.
         - ``previous`` adds the values that were replaced.
         - ``progress`` adds a ``progress`` event after the listing, even if the listing is empty. It also adds
           one, at most once a second, when ``position`` has advanced without an event.

@@ -665,7 +665,7 @@ var methodMap_Watch = method{path: "/quorate.v1.MapService/Watch", position: 2, 
 // - "position" continues where another watch stopped, or after what a client has seen.
 //
 // - "initial" first lists the existing entries as "listed" events, then continues without gap or repetition.
-// Changes of keys that are already listed may come in between.
+// Changes of keys that are already listed may come in between, and the partitions take turns.
 //
 // - "previous" adds the values that were replaced.
 //
@@ -1622,7 +1622,7 @@ var methodSet_Watch = method{path: "/quorate.v1.SetService/Watch", position: 2, 
 // - "position" continues where another watch stopped, or after what a client has seen.
 //
 // - "initial" first lists the existing entries as "listed" events, then continues without gap or repetition.
-// Changes of keys that are already listed may come in between.
+// Changes of keys that are already listed may come in between, and the partitions take turns.
 //
 // - "previous" adds the values that were replaced.
 //
@@ -3858,7 +3858,7 @@ var methodCounterMap_Watch = method{path: "/quorate.v1.CounterMapService/Watch",
 // - "position" continues where another watch stopped, or after what a client has seen.
 //
 // - "initial" first lists the existing entries as "listed" events, then continues without gap or repetition.
-// Changes of keys that are already listed may come in between.
+// Changes of keys that are already listed may come in between, and the partitions take turns.
 //
 // - "previous" adds the values that were replaced.
 //
@@ -5231,7 +5231,7 @@ var methodSortedMap_Watch = method{path: "/quorate.v1.SortedMapService/Watch", p
 // - "position" continues where another watch stopped, or after what a client has seen.
 //
 // - "initial" first lists the existing entries as "listed" events, then continues without gap or repetition.
-// Changes of keys that are already listed may come in between.
+// Changes of keys that are already listed may come in between, and the partitions take turns.
 //
 // - "previous" adds the values that were replaced.
 //
@@ -5755,7 +5755,7 @@ var methodSortedSet_Watch = method{path: "/quorate.v1.SortedSetService/Watch", p
 // - "position" continues where another watch stopped, or after what a client has seen.
 //
 // - "initial" first lists the existing entries as "listed" events, then continues without gap or repetition.
-// Changes of keys that are already listed may come in between.
+// Changes of keys that are already listed may come in between, and the partitions take turns.
 //
 // - "previous" adds the values that were replaced.
 //

@@ -248,7 +248,8 @@ public final class DistributedCounterMap<K> {
      * <p>- <code>position</code> continues where another watch stopped, or after what a client has seen.
      *
      * <p>- <code>initial</code> first lists the existing entries as <code>listed</code> events, then
-     * continues without gap or repetition. Changes of keys that are already listed may come in between.
+     * continues without gap or repetition. Changes of keys that are already listed may come in between,
+     * and the partitions take turns.
      *
      * <p>- <code>previous</code> adds the values that were replaced.
      *
