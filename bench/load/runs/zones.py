@@ -18,6 +18,7 @@ from quorate.bench.harness.delays import DelayingRelay, Relays
 from quorate.bench.harness.launcher import COMMAND, child_environment
 from quorate.bench.harness.ports import HOST, find_free_ports
 from quorate.bench.harness.servers import Servers, make_directory, node_names
+from quorate.bench.load.runs.quorate_subject import READY_SECONDS
 from quorate.bench.load.runs.results import Shape
 from quorate.bench.load.runs.subjects import Cluster, Subject
 from quorate.bench.load.runs.workloads import WORKLOADS
@@ -27,7 +28,7 @@ PLACES: Final = ("leader", "follower")
 _QUORATE_SUBJECTS: Final = ("quorate", "quorate-asyncio")
 ZONED_SUBJECTS: Final = (*_QUORATE_SUBJECTS, "etcd", "etcd-native", "etcd36-native")
 """The subjects that can run in zones."""
-_STATUS_SECONDS: Final = 1.0
+_STATUS_SECONDS: Final = 10.0
 
 
 def in_both_places(shapes: Sequence[Shape], round_trip_s: float) -> list[Shape]:
@@ -52,7 +53,8 @@ class ZonedCluster:
         self._client_relays: Final = [self._relays.add(port, 0.0) for port in self._client_ports]
         self._peer_relays: Final = [self._relays.add(port, round_trip_s) for port in self._peer_ports]
         self._names: Final = node_names(nodes)
-        self._servers: Final = Servers(directory, leads)
+        self._leads: Final = leads
+        self._servers: Final = Servers(directory)
         self._servers.addresses = [f"{HOST}:{port}" for port in self._client_ports]
         self._scheme = ""
         self.target = ""
@@ -74,7 +76,7 @@ class ZonedCluster:
             }
             flags = [f"--{flag}={value}" for flag, value in options.items()]
             self._servers.start(name, [*COMMAND, "serve", *flags], child_environment())
-        self._servers.wait(lambda: any(map(_leads_all_groups, self._servers.addresses)))
+        self._servers.wait(lambda: any(map(_leads_all_groups, self._servers.addresses)), READY_SECONDS)
 
     def start_etcd(self) -> None:
         """Starts the servers, and waits until they serve. Raises RuntimeError."""
@@ -86,8 +88,11 @@ class ZonedCluster:
         self._servers.wait(lambda: all(map(etcd.is_etcd_serving, self._servers.addresses)))
 
     def move_load(self, beside: str) -> None:
-        """Puts the next load into the zone of the current leader, or of a follower."""
-        near, _ = self._servers.placed()[PLACES.index(beside)]
+        """Puts the next load into the zone of the current leader, or of a follower. Raises RuntimeError."""
+        leader = next(filter(self._leads, self._servers.addresses), None)
+        if leader is None:
+            raise RuntimeError("no node leads all groups; choose a shorter --delay")
+        near = next(one for one in self._servers.addresses if (one == leader) == (beside == "leader"))
         for address, relay in zip(self._servers.addresses, self._client_relays, strict=True):
             relay.round_trip_s = 0.0 if address == near else self._round_trip_s
             if address == near:
