@@ -73,9 +73,8 @@ NOT_COUNTED = {
         Client.clock_seconds Client.delete Client.forget Client.lease Client.partitions Client.position
         Client.send_shares Client.send_transaction Client.spread Client.watch""",
     "the call that returns its object counts it": "Watch Work",
-    "it has a test of its own": "connect",
+    "it has a test of its own": "connect atomically Client.transact Together.transact Transaction",
     "it waits for the clock": "every",
-    "it belongs to a transaction": "Transaction atomically Client.transact Together.transact",
 }
 CALLS = [
     name.removeprefix("quorate.")
@@ -275,3 +274,44 @@ def test_a_new_client_registers_while_its_first_write_looks_up_the_name(
                     assert sum(group.own.is_ready for group in client.driver.core.groups.values()) == 1
 
     Zones(tell, place).run()
+
+
+async def read_and_write(transaction: quorate.Transaction, entries: quorate.Map) -> None:
+    for key, value in (await transaction.get_many(entries, KEYS[:10])).items():
+        transaction.put(entries, key, value + 1)
+
+
+TRANSACTIONS: dict[str, tuple[tuple[int, int], Callable[[Any, Any], Awaitable[Any]]]] = {
+    "atomically on ten keys": ((5, 9), lambda client, it: client.atomically(read_and_write, it)),
+    "the same, only reading": (
+        (3, 6),
+        lambda client, it: client.atomically(lambda tx: tx.get_many(it, KEYS[:10])),
+    ),
+    "reading one key": ((3, 6), lambda client, it: client.atomically(lambda tx: tx.get(it, KEYS[0]))),
+    "reading a range": (
+        (3, 6),
+        lambda client, it: client.atomically(lambda tx: tx.range(it, KEYS[10], KEYS[11])),
+    ),
+    "transact on ten keys": (
+        (4, 7),
+        lambda client, it: client.transact(*((it.put, key, 1) for key in KEYS[:10]), across_groups=True),
+    ),
+    "transact on one key": ((1, 2), lambda client, it: client.transact((it.put, KEYS[0], 1))),
+}
+"""Each has its bounds, and its call for a client and a partitioned sorted map."""
+
+
+@pytest.mark.parametrize("place", PLACES)
+def test_no_transaction_takes_more_round_trips_than_its_bound(place: str) -> None:
+    excess: dict[str, float] = {}
+
+    async def tell(zones: Zones) -> None:
+        async with zones.connect() as client:
+            for name, (bounds, call) in TRANSACTIONS.items():
+                entries = client.sorted_map(name, partitions=16)
+                await entries.put_many(dict.fromkeys(KEYS, 1))
+                if (count := await zones.count(call(client, entries))) > bounds[PLACES.index(place)]:
+                    excess[name] = count
+
+    Zones(tell, place).run()
+    assert excess == {}
