@@ -18,6 +18,7 @@ from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.wire.attempt_records import SlotSteps, attempt_id
 from quorate.primitives.wire.codec import pack
 from quorate.primitives.wire.ids import GroupId, Revision, SlotId
+from quorate.primitives.wire.limits import ELECTION_MS
 from quorate.primitives.wire.records import Answer, SessionOp, Type
 from quorate.router.session.calls import NO_ARGUMENTS, Call, CallKind
 from quorate.router.session.dispatcher import Dispatcher
@@ -31,7 +32,7 @@ pause before a new attempt in a crowded slot."""
 PREPARE_WAIT_MAX_MS: Final = 1000
 """How long an attempt that already holds reservations may wait for the answer to its next PREPARE.
 Reservations expire after ``DEADLINE_MS``, so this time plus the leader's ``STALE_US`` must be less than
-that."""
+that. Both this time and the deadline grow with the election timeout."""
 
 
 class State(Enum):
@@ -162,6 +163,10 @@ class Coordinator:
     def _is_committed(self) -> bool:
         return self._outcome is Outcome.COMMITTED
 
+    @property
+    def _wait_max_ms(self) -> int:
+        return PREPARE_WAIT_MAX_MS * self._dispatcher.context.settings.election_ms // ELECTION_MS
+
     def start(self, now_ms: int, number: int, group: GroupId) -> None:
         """Starts the attempt. ``group`` owns the slot that decides the outcome. Raises Overloaded if too many
         calls are in progress."""
@@ -209,7 +214,7 @@ class Coordinator:
         still be served, although its attempt can no longer commit. If that happened to all attempts, the
         queue would never get shorter. This method runs before each send. That is enough, because a leader
         rejects a PREPARE that has waited too long, and the client then sends it again."""
-        if self._state is State.PREPARING and self.answers and now_ms - self._sent_ms > PREPARE_WAIT_MAX_MS:
+        if self._state is State.PREPARING and self.answers and now_ms - self._sent_ms > self._wait_max_ms:
             call.refusal = call.refusal or _TRY_AGAIN
 
     # --- Answers ------------------------------------------------------------------------------------

@@ -13,11 +13,13 @@ from itertools import islice
 from typing import Any, Final
 
 from quorate.primitives.errors import Code
+from quorate.primitives.host.two_phase.participant import DEADLINE_MS
 from quorate.primitives.wire.attempt_records import NodeOp, encode_node_record
 from quorate.primitives.wire.ids import SlotId
 from quorate.shards.engine.context import NodeContext
 from quorate.shards.replica.group.group_driver import GroupDriver
 from quorate.shards.replica.interfaces.requests import NodePart, Origin, SendRequest
+from quorate.shards.replica.system.timing import timing_of
 
 DECISIONS_PER_TICK_MAX: Final = 16_384
 UNANSWERED_MAX: Final = 65_536
@@ -53,7 +55,8 @@ class TransactionResolver:
         due = list(two_phase.due) if driver.leads else []
         two_phase.due.clear()
         for slot in due:
-            for attempt, reservation in two_phase.list_overdue(slot):
+            deadline_ms = int(DEADLINE_MS * timing_of(self._cluster.state).timeout_scale)
+            for attempt, reservation in two_phase.list_overdue(slot, deadline_ms):
                 args = [reservation.decider, attempt, *reservation.ticket]
                 self._send(NodeOp.RESOLVE, args, then=partial(self._on_resolved, slot, attempt))
             self._sweep(slot, dict(islice(two_phase.decisions.get(slot, {}).items(), DECISIONS_PER_TICK_MAX)))

@@ -208,7 +208,9 @@ def diagnose_node(node: MeasuredNode, dashboard: str | None) -> NodeCondition:
                 "`etcdctl alarm disarm` ends it"
             )
     if node.engine.shard_map is not None:
-        warnings += build_reservation_warnings(node.engine.groups.values(), node.engine.shard_map)
+        warnings += build_reservation_warnings(
+            node.engine.groups.values(), node.engine.shard_map, node.engine.timing
+        )
     settings = {} if node.engine.cluster is None else node.engine.cluster.settings
     # Read the current limits too. A removed limit stays listed as reached until usage is next counted.
     limits = read_quotas(settings)

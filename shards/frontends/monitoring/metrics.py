@@ -217,7 +217,8 @@ def _read_differing_replicas(measurement: Measurement) -> list[Sample]:
 
 
 def _read_stuck_reservations(measurement: Measurement) -> list[Sample]:
-    stuck = count_stuck_reservations(measurement.engine.groups.values(), measurement.engine.shard_map)
+    engine = measurement.engine
+    stuck = count_stuck_reservations(engine.groups.values(), engine.shard_map, engine.timing)
     samples: list[Sample] = [
         ((str(group), str(decider)), count)
         for decider, counts in sorted(stuck.items())
@@ -596,7 +597,8 @@ FAMILIES: Final[tuple[Family[Measurement], ...]] = (
     ),
     Family(
         "stuck_reservations",
-        f"Transactions' reservations older than {STUCK_MS // 1000} s, in the groups that this node leads.",
+        f"Transactions' reservations older than {STUCK_MS // 1000} s, in the groups that this node leads. A"
+        " longer election timeout raises that age in proportion.",
         _read_stuck_reservations,
         ("group", "waits_for"),
         notes="`group` has the reserved data, and the group `waits_for` decides the transaction. It has no "
