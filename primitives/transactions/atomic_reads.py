@@ -4,10 +4,11 @@ commit them."""
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Any, Final
 
 from quorate.primitives.errors import Code, TooLarge
-from quorate.primitives.handles.handle import LINEARIZABLE
+from quorate.primitives.handles.handle import LINEARIZABLE, run_concurrently
 from quorate.primitives.handles.many import call_all_partitions, fetch_many
 from quorate.primitives.handles.ranges import Bounds, Row
 from quorate.primitives.handles.steps import ReadStep, Step
@@ -143,6 +144,12 @@ class Entry:
             self.revision = 0 if row is None else ENTRY_HEADER.unpack_from(row)[0]
             self.body = None if row is None else row[ENTRY_HEADER.size :]
 
+    @property
+    def has_revision(self) -> bool:
+        """Whether the entry was read with a revision, which never returns once the entry has changed. An
+        absent entry or a counter may change and return to what was read."""
+        return bool(self.revision) and not isinstance(self.handle, Counter)
+
     def read(self) -> Step[Any]:
         """Returns the transaction step that reads this entry."""
         return ReadStep(self.handle, read_row, (self.handle, self.place[2]), {})
@@ -152,6 +159,15 @@ class Entry:
         if isinstance(self.handle, Counter):
             return Step(self.handle, check_number, (self.handle, decode_number(self.body)), {})
         return Step(self.handle, self.handle.check, self.key, {"revision": self.revision})
+
+
+async def find_changed(entries: list[Entry]) -> Entry | None:
+    """Checks entries that have a revision, all at once and without reserving them. Returns one that has
+    changed. If none has, each was unchanged from its read to its check, so all were true between the last
+    read and the first check."""
+    checks = [partial(entry.handle.check, *entry.key, revision=entry.revision) for entry in entries]
+    results = await run_concurrently(checks)
+    return next((entry for entry, holds in zip(entries, results, strict=True) if not holds), None)
 
 
 def decode_number(body: bytes | None) -> int:

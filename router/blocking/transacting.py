@@ -12,7 +12,7 @@ from quorate.primitives.handles.marks import ALONE, READ
 from quorate.primitives.handles.steps import Step, to_step
 from quorate.primitives.handles.values import V
 from quorate.primitives.transactions import atomically
-from quorate.primitives.transactions.atomic_reads import Name, Read
+from quorate.primitives.transactions.atomic_reads import Entry, Name, Read
 from quorate.primitives.transactions.atomic_snapshots import Snapshot
 from quorate.primitives.transactions.atomically import StepResult
 from quorate.primitives.wire.codec import Key
@@ -211,6 +211,10 @@ class _Calls(atomically.Calls):
 
     def read(self, reading: Callable[..., Awaitable[A]], handle: Any, *arguments: Any) -> Awaitable[A]:
         return self._wait(Turn(handle, READ), reading, handle, *arguments)
+
+    def find_changed(self, entries: list[Entry]) -> Awaitable[Entry | None]:
+        turn = make_transaction_turn(entry.check().method for entry in entries)
+        return self._wait(turn, super().find_changed, entries)
 
     def snapshot(self, reads: list[Read], whole: dict[Name, Any]) -> Awaitable[Snapshot | None]:
         return self._wait(None, super().snapshot, reads, whole)
