@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.primitives.errors import Code, Deleted, InvariantViolation, TooLarge
+from quorate.primitives.errors import Deleted, InvariantViolation, TooLarge
 from quorate.primitives.handles.handle import ClientPort
 from quorate.primitives.handles.reference import Resolved
 from quorate.primitives.host.requests import OPERATIONS
 from quorate.primitives.registry import machines
 from quorate.primitives.transactions.running_steps import RunningStep, encode_steps
-from quorate.primitives.wire.attempt_records import SlotSteps
+from quorate.primitives.wire.attempt_records import ALL_SLOTS, SlotAnswers, SlotSteps
 from quorate.primitives.wire.ids import PrimitiveId
 from quorate.primitives.wire.limits import REQUEST_BYTES_MAX
 from quorate.primitives.wire.records import Answer
@@ -30,11 +30,11 @@ class StepsBySlot:
         self.steps: Final[list[list[RunningStep]]] = []
         self.encoded: Final[list[SlotSteps]] = []
 
-    def pair_with_answers(self, answers: list[Answer]) -> list[tuple[list[RunningStep], Answer]]:
-        """Pairs steps with their slot's answer. After a failure, returns only the slot that has failed."""
-        if answers[-1].code != Code.OK:
-            return [(self.steps[len(answers) - 1], answers[-1])]
-        return [(self.steps[index], answer) for index, answer in enumerate(answers)]
+    def pair_with_answers(self, answers: SlotAnswers) -> list[tuple[list[RunningStep], Answer]]:
+        """Pairs each answer with the steps whose outcomes it has."""
+        if answers[0][0] == ALL_SLOTS:
+            return [([running for slot_steps in self.steps for running in slot_steps], answers[0][1])]
+        return [(self.steps[index], answer) for index, answer in answers]
 
 
 def divide_by_slot(port: ClientPort, steps: list[RunningStep], slots_max: int) -> StepsBySlot | None:
@@ -66,11 +66,11 @@ def divide_by_slot(port: ClientPort, steps: list[RunningStep], slots_max: int) -
     if len(by_slot) > slots_max:
         raise TooLarge(f"a transaction over {len(by_slot)} slots; at most {slots_max} are allowed")
     shares, size = StepsBySlot(), 0
-    for _, slot in sorted([(_should_reserve_last(share[0]), slot) for slot, share in by_slot.items()]):
+    for is_last, slot in sorted([(_should_reserve_last(share[0]), slot) for slot, share in by_slot.items()]):
         slot_steps, parts = by_slot[slot]
         body, grants = encode_steps(slot_steps, parts)
         shares.steps.append(slot_steps)
-        shares.encoded.append(tuple.__new__(SlotSteps, (slot, body, grants)))
+        shares.encoded.append(tuple.__new__(SlotSteps, (slot, body, grants, is_last)))
         size += len(body)
     if size > REQUEST_BYTES_MAX:
         raise TooLarge(f"a transaction of {size} bytes; at most {REQUEST_BYTES_MAX} are allowed")

@@ -106,8 +106,9 @@ class Transacting:
         primitive. If that one primitive has partitions, all steps must name the same single key.
 
         With ``across_groups=True``, the steps may use any primitives of one namespace, and any keys,
-        in up to 64 slots. That takes one round trip for each slot, plus one. Each slot then has its own
-        revision and events.
+        in up to 64 slots. That takes three round trips, or one if a single group has all slots. After a
+        conflict, it takes one for each slot, plus one. Each slot has its own events, and may have its own
+        revision.
 
         A grant's ``check`` fences the other steps: they take effect only while the grant is held.
 

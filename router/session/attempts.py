@@ -5,6 +5,9 @@ ends its reservations at once, and releases its grants, such as locks.
 
 The invariant: a FINISH carries the attempt's true outcome. The attempt is aborted only if its COMMIT was
 never sent, or was refused. If the outcome is unknown, the client sends no FINISH, and the nodes resolve it.
+
+An attempt waits for a slot only while it holds no later one. So PREPAREs that leave together ask not to wait.
+If one is refused, the attempt is aborted, and the caller's next attempt takes the slots in order.
 """
 
 from __future__ import annotations
@@ -15,13 +18,14 @@ from typing import Any, Final
 
 from quorate.primitives.errors import Code, InvariantViolation, OutcomeUnknown, Overloaded, SessionLost
 from quorate.primitives.host.partitions.catalog import CatalogOp
-from quorate.primitives.wire.attempt_records import SlotSteps, attempt_id
+from quorate.primitives.wire.attempt_records import ALL_SLOTS, RESERVED, SlotAnswers, SlotSteps, attempt_id
 from quorate.primitives.wire.codec import pack
 from quorate.primitives.wire.ids import GroupId, Revision, SlotId
 from quorate.primitives.wire.limits import ELECTION_MS
 from quorate.primitives.wire.records import Answer, SessionOp, Type
 from quorate.router.session.calls import NO_ARGUMENTS, Call, CallKind
 from quorate.router.session.dispatcher import Dispatcher
+from quorate.router.session.shortcuts import Shortcuts
 from quorate.router.session.waits import GroupWaits
 
 _TRY_AGAIN: Final = Answer(Code.WITHDRAWN, Revision(0), b"")
@@ -33,12 +37,15 @@ PREPARE_WAIT_MAX_MS: Final = 1000
 """How long an attempt that already holds reservations may wait for the answer to its next PREPARE.
 Reservations expire after ``DEADLINE_MS``, so this time plus the leader's ``STALE_US`` must be less than
 that. Both this time and the deadline grow with the election timeout."""
+ONE_ENTRY_TRIES: Final = 3
+"""How often an attempt sends COMMIT_ALL while its data are reserved. A reservation usually lasts two round
+trips. An attempt that gave up sooner would reserve the data itself, and so make the next attempts give up."""
 
 
 class State(Enum):
-    PREPARING = "a PREPARE is in progress"
-    COMMITTING = "the COMMIT is in progress"
-    FINISHING = "all commands have ended, and FINISHes may be under way"
+    PREPARING = "PREPAREs are in progress"
+    COMMITTING = "the COMMIT or COMMIT_ALL is in progress"
+    FINISHING = "no more commands are sent, and FINISHes may be under way"
     DONE = "the attempt has ended"
 
 
@@ -50,7 +57,7 @@ class Outcome(Enum):
 
 TRANSITIONS: Final[dict[State, tuple[State, ...]]] = {
     State.PREPARING: (State.COMMITTING, State.FINISHING),
-    State.COMMITTING: (State.FINISHING,),
+    State.COMMITTING: (State.PREPARING, State.FINISHING),
     State.FINISHING: (State.DONE,),
     State.DONE: (),
 }
@@ -61,6 +68,8 @@ def _may_have_applied(call: Call) -> bool:
     """Returns whether a finished command may have taken effect."""
     if call.answer is None or call.answer.code == Code.FORGOTTEN:
         return call.sends > 0
+    if call.answer.code == Code.WITHDRAWN and not call.answer.revision:
+        return call.sends > 1  # The leader has refused only the last copy.
     return call.answer.code == Code.OK
 
 
@@ -98,23 +107,32 @@ class CrowdedSlots:
 class Coordinator:
     """Runs one attempt at a transaction across groups, as a two-phase commit. The transaction is split into
     *shares*, each with the steps for one slot. The shares are sent as PREPAREs, except for the last share.
-    That share is sent as the COMMIT, which decides the outcome."""
+    That share is sent as the COMMIT, which decides the outcome. If one group has all slots, the attempt first
+    tries a single COMMIT_ALL."""
 
     __slots__ = (
         "_cleanup_call",
         "_commands",
         "_dispatcher",
         "_error",
+        "_failure",
         "_finishing",
+        "_held_since_ms",
+        "_is_calm",
+        "_number",
+        "_one_entry_group",
+        "_one_entry_tries",
         "_outcome",
         "_pending_withdrawals",
+        "_results",
         "_sent_ms",
         "_shares",
+        "_shortcuts",
         "_state",
         "_ticket",
+        "_unanswered",
         "_waits",
         "_withdraw",
-        "answers",
         "call",
     )
 
@@ -124,22 +142,36 @@ class Coordinator:
         waits: GroupWaits,
         shares: list[SlotSteps],
         withdraw: Callable[[Call], Call | None],
+        number: int,
     ) -> None:
         self._dispatcher: Final = dispatcher
         self._waits: Final = waits
         self._shares: Final = shares
         self._withdraw: Final = withdraw
+        self._number: Final = number
+        self._shortcuts: Shortcuts | None = None
+        """None if the cluster's feature level has no shortcuts."""
+        self._is_calm = False
+        """Whether the attempt expects to meet no reservation."""
+        self._one_entry_tries = 0
+        self._one_entry_group = GroupId(0)
+        """The only group that can apply the last COMMIT_ALL, since that command names the slots' epochs."""
         self.call: Final = Call(CallKind.COMMAND, Type.CATALOG, CatalogOp.COMMIT, NO_ARGUMENTS, b"")
         """A placeholder call that the caller waits for. It is never sent."""
-        self.answers: Final[list[Answer]] = []
-        """The answers to the shares so far, ending with the first answer that is not OK. The code WITHDRAWN
-        means that the caller should start a new attempt."""
+        self._results: Final[dict[int, Answer]] = {}
+        """The answers that are OK, by the index of their share."""
+        self._failure: tuple[int, Answer] | None = None
         self._ticket: list[int] = []
-        """Three values that are sent with each command: the attempt's number, and the epoch and revision of
-        the slot that gets the COMMIT."""
-        self._commands: Final[list[Call]] = []
+        """Three values that are sent with each PREPARE and the COMMIT: the attempt's number, and the epoch
+        and revision of the slot that gets the COMMIT."""
+        self._commands: Final[dict[Call, SlotSteps]] = {}
+        """The commands so far, each with the share of its slot."""
+        self._unanswered: Final[dict[Call, int]] = {}
+        """The commands in progress, each with the index of its share."""
         self._sent_ms = 0
         """When the last command in ``_commands`` was started."""
+        self._held_since_ms = 0
+        """When the first PREPARE was answered."""
         self._finishing: Final[dict[Call, int]] = {}
         """The FINISHes in progress, each with the index of its share."""
         self._pending_withdrawals = 0
@@ -156,8 +188,13 @@ class Coordinator:
         self._state = state
 
     @property
+    def answers(self) -> SlotAnswers:
+        """The attempt's result. The code WITHDRAWN means that the caller should start a new attempt."""
+        return list(self._results.items()) if self._failure is None else [self._failure]
+
+    @property
     def has_begun_commit(self) -> bool:
-        return len(self._commands) == len(self._shares)
+        return any(call.op != CatalogOp.PREPARE for call in self._commands)
 
     @property
     def _is_committed(self) -> bool:
@@ -167,43 +204,74 @@ class Coordinator:
     def _wait_max_ms(self) -> int:
         return PREPARE_WAIT_MAX_MS * self._dispatcher.context.settings.election_ms // ELECTION_MS
 
-    def start(self, now_ms: int, number: int, group: GroupId) -> None:
-        """Starts the attempt. ``group`` owns the slot that decides the outcome. Raises Overloaded if too many
-        calls are in progress."""
-        dispatcher, slot = self._dispatcher, self._shares[-1].slot
-        dispatcher.count(dispatcher.admit(self.call))
+    def start(self, now_ms: int, shortcuts: Shortcuts | None, *, is_retry: bool) -> None:
+        """Starts the attempt. Raises Overloaded if too many calls are in progress."""
+        self._dispatcher.count(self._dispatcher.admit(self.call))
         self.call.attempt, self.call.deferred = self, True
-        self._ticket = [number, dispatcher.context.epoch(slot), dispatcher.group(group).seen or 1]
+        self._shortcuts = shortcuts
+        self._is_calm = shortcuts is not None and shortcuts.count_attempt(self._shares) and not is_retry
+        self._begin(now_ms)
+
+    def _begin(self, now_ms: int) -> None:
+        context, shares, shortcuts = self._dispatcher.context, self._shares, self._shortcuts
+        if context.shard_map is None:
+            raise InvariantViolation("names were resolved without a shard map")
+        group = context.shard_map.group(shares[-1].slot)
+        may_try = self._is_calm and self._one_entry_tries < ONE_ENTRY_TRIES
+        if may_try and shortcuts is not None and (carrier := shortcuts.find_carrier(shares)) is not None:
+            self._one_entry_tries += 1
+            self._one_entry_group = group
+            args: list[Any] = []
+            for share in shares:
+                args += (share.slot, context.epoch(share.slot), len(share.body))
+            merged = carrier._replace(body=b"".join([share.body for share in shares]))
+            self._send_command(now_ms, CatalogOp.COMMIT_ALL, ALL_SLOTS, merged, args)
+            return
+        self._ticket = [self._number, context.epoch(shares[-1].slot), self._dispatcher.group(group).seen or 1]
         self._send_next(now_ms)
 
-    def _new_call(self, kind: int, op: int, index: int, args: list[Any], body: bytes) -> Call:
-        call = Call(kind, Type.CATALOG, op, pack(args), body)
-        call.slot, call.owner = SlotId(self._shares[index].slot), self
-        return call
-
     def _send_next(self, now_ms: int) -> None:
-        shares, index = self._shares, len(self._commands)
-        is_commit = index == len(shares) - 1
-        slots = [share.slot for share in (shares[:-1] if is_commit else shares[-1:])]
-        op = CatalogOp.COMMIT if is_commit else CatalogOp.PREPARE
-        call = self._new_call(CallKind.COMMAND, op, index, self._ticket + slots, shares[index].body)
+        shares, first = self._shares, len(self._commands)
+        if first == len(shares) - 1:
+            slots = [share.slot for share in shares[:-1]]
+            self._send_command(now_ms, CatalogOp.COMMIT, first, shares[first], self._ticket + slots)
+            return
+        args: list[Any] = [*self._ticket, shares[-1].slot]
+        count = self._count_at_once(now_ms, shares[first:-1])
+        if count > 1:
+            args.append(False)
+        for index in range(first, first + max(count, 1)):
+            self._send_command(now_ms, CatalogOp.PREPARE, index, shares[index], args)
+
+    def _count_at_once(self, now_ms: int, remaining: list[SlotSteps]) -> int:
+        """Returns how many of the ``remaining`` shares may be prepared at once. Locks always take turns."""
+        # If many slots or long round trips make the order too slow, the first reservations would expire.
+        is_late = bool(self._results) and now_ms - self._held_since_ms > self._wait_max_ms
+        if self._shortcuts is None or len(remaining) < 2 or not (self._is_calm or is_late):
+            return 0
+        with_data = [share for share in remaining if not share.has_only_locks]
+        return len(with_data) if self._shortcuts.can_send_at_once(with_data) else 0
+
+    def _send_command(self, now_ms: int, op: int, index: int, share: SlotSteps, args: list[Any]) -> None:
+        call = Call(CallKind.COMMAND, Type.CATALOG, op, pack(args), share.body)
+        call.slot, call.owner = SlotId(share.slot), self
         # FINISH replaces the stored answer of PREPARE, so the group must keep it.
-        call.deferred = call.is_kept = shares[index].grants or not is_commit
-        if is_commit:
-            self._enter(State.COMMITTING)
-        else:
+        call.deferred = call.is_kept = share.grants or op == CatalogOp.PREPARE
+        if op == CatalogOp.PREPARE:
             self._waits.prepares[call] = now_ms
-        self._commands.append(call)
+        else:
+            self._enter(State.COMMITTING)
+        self._commands[call], self._unanswered[call] = share, index
         self._sent_ms = now_ms
         self._dispatcher.start(now_ms, call)
 
-    def _send_finish(self, now_ms: int, index: int) -> None:
+    def _send_finish(self, now_ms: int, index: int, prepare: Call) -> None:
         if self._outcome is Outcome.UNKNOWN:
             raise InvariantViolation("a FINISH for an attempt whose outcome is unknown")
-        prepare = self._commands[index]
-        attempt = attempt_id(self._dispatcher.context.session_id, self._ticket[0])
-        args = [attempt, self._is_committed, prepare.incarnation, prepare.sequence]
-        call = self._new_call(CallKind.QUERY, CatalogOp.FINISH, index, args, b"")
+        attempt = attempt_id(self._dispatcher.context.session_id, self._number)
+        args = pack([attempt, self._is_committed, prepare.incarnation, prepare.sequence])
+        call = Call(CallKind.QUERY, Type.CATALOG, CatalogOp.FINISH, args, b"")
+        call.slot, call.owner = prepare.slot, self
         self._finishing[call] = index
         self._dispatcher.start(now_ms, call)
 
@@ -214,7 +282,7 @@ class Coordinator:
         still be served, although its attempt can no longer commit. If that happened to all attempts, the
         queue would never get shorter. This method runs before each send. That is enough, because a leader
         rejects a PREPARE that has waited too long, and the client then sends it again."""
-        if self._state is State.PREPARING and self.answers and now_ms - self._sent_ms > self._wait_max_ms:
+        if self._state is State.PREPARING and self._results and now_ms - self._sent_ms > self._wait_max_ms:
             call.refusal = call.refusal or _TRY_AGAIN
 
     # --- Answers ------------------------------------------------------------------------------------
@@ -226,55 +294,110 @@ class Coordinator:
             self._pending_withdrawals -= 1
         elif call.kind == CallKind.QUERY:
             self._on_finish_reply(now_ms, call)
+        elif call.op == CatalogOp.PREPARE:
+            self._on_prepare_reply(now_ms, call, self._unanswered.pop(call))
+        elif call.op == CatalogOp.COMMIT:
+            self._on_commit_reply(now_ms, call, self._unanswered.pop(call), call.answer or _TRY_AGAIN)
         else:
-            self._on_command_reply(now_ms, call)
-        if self._state is State.FINISHING and not self._finishing:
+            self._on_commit_all_reply(now_ms, call, self._unanswered.pop(call))
+        if self._state is State.FINISHING and not self._finishing and not self._unanswered:
             self._end()
         self._finish_cleanup_call()
 
-    def _on_command_reply(self, now_ms: int, call: Call) -> None:
+    def _on_prepare_reply(self, now_ms: int, call: Call, index: int) -> None:
         self._waits.prepares.pop(call, None)
-        answer, index = call.answer, len(self.answers)
-        is_ok = answer is not None and answer.code == Code.OK
-        self.answers.append(answer or _TRY_AGAIN)
-        if answer is None or answer.code != Code.WITHDRAWN:
-            self._error = call.error
-        if self._state is State.COMMITTING:
-            self._enter(State.FINISHING)
-            if is_ok:
-                self._conclude(now_ms, Outcome.COMMITTED, index)
-            elif not _may_have_applied(call):
-                self._conclude(now_ms, Outcome.ABORTED, index)
-        elif is_ok and self._cleanup_call is None:
-            self._send_next(now_ms)
+        answer = call.answer
+        if answer is not None and answer.code == Code.OK:
+            if self._state is State.PREPARING and self._cleanup_call is None:
+                self._held_since_ms = self._held_since_ms if self._results else now_ms
+                self._results[index] = answer
+                if not self._unanswered:
+                    self._send_next(now_ms)
+                return
+        elif isinstance(call.error, (SessionLost, OutcomeUnknown)):  # Nothing is decided yet.
+            self._fail(index, _TRY_AGAIN, None)
+        elif answer is not None and answer.code == Code.WITHDRAWN:
+            if answer.result == RESERVED and self._shortcuts is not None:
+                self._shortcuts.note_conflict(call.slot)
+            self._fail(index, answer, None)
         else:
-            if isinstance(call.error, (SessionLost, OutcomeUnknown)):  # Nothing is decided yet.
-                self._error = None
-            self._enter(State.FINISHING)
-            self._conclude(now_ms, Outcome.ABORTED, index + 1 if _may_have_applied(call) else index)
+            self._fail(index, answer or _TRY_AGAIN, call.error)
+        if self._state is State.PREPARING:
+            self._conclude(now_ms, Outcome.ABORTED)
+        if _may_have_applied(call):
+            self._send_finish(now_ms, index, call)
 
-    def _conclude(self, now_ms: int, outcome: Outcome, prepared_count: int) -> None:
-        """Records the outcome, and sends it in a FINISH to the first ``prepared_count`` slots."""
+    def _fail(self, index: int, answer: Answer, error: Exception | None) -> None:
+        """Records why the attempt fails. If several slots refuse it, a reason that another attempt would meet
+        again counts most."""
+        if self._failure is None or (self._failure[1].code == Code.WITHDRAWN and self._error is None):
+            self._failure, self._error = (index, answer), error
+
+    def _on_commit_reply(self, now_ms: int, call: Call, index: int, answer: Answer) -> None:
+        if answer.code == Code.OK:
+            self._conclude(now_ms, Outcome.COMMITTED)
+            self._results[index] = answer
+            return
+        self._fail(index, answer, None if call.answer and answer.code == Code.WITHDRAWN else call.error)
+        self._conclude(now_ms, Outcome.UNKNOWN if _may_have_applied(call) else Outcome.ABORTED)
+
+    def _on_commit_all_reply(self, now_ms: int, call: Call, index: int) -> None:
+        answer = call.answer
+        if answer is not None and answer.code == Code.WITHDRAWN and self._cleanup_call is None:
+            self._start_over(now_ms, call, is_reserved=answer.result == RESERVED)
+            return
+        if answer is not None and answer.code == Code.CONDITION:
+            index, answer = answer.result[0], answer._replace(result=answer.result[1:])
+        elif answer is not None and answer.code == Code.OK:
+            self._note_revision(answer.revision)
+        self._on_commit_reply(now_ms, call, index, answer or _TRY_AGAIN)
+
+    def _start_over(self, now_ms: int, call: Call, *, is_reserved: bool) -> None:
+        """Continues after a COMMIT_ALL that has had no effect."""
+        self._acknowledge_answer(call)
+        self._commands.clear()
+        self._enter(State.PREPARING)
+        if not is_reserved:
+            self._one_entry_tries = ONE_ENTRY_TRIES
+        elif self._one_entry_tries == ONE_ENTRY_TRIES and self._shortcuts is not None:
+            self._is_calm = False
+            self._shortcuts.note_conflict(call.slot)
+        self._begin(now_ms)
+
+    def _note_revision(self, revision: int) -> None:
+        """Records the revision of a COMMIT_ALL for all its slots, so that later reads there see its writes.
+        The answer itself covers only its own slot, and may come from another group if that slot has moved."""
+        group = self._dispatcher.group(self._one_entry_group)
+        group.seen = max(group.seen, revision)
+        if revision > group.safe_revision:
+            for share in self._shares:
+                group.record_slot_revision(share.slot, revision)
+
+    def _conclude(self, now_ms: int, outcome: Outcome) -> None:
+        """Records the outcome. If it is known, sends it in a FINISH to each slot that has confirmed its
+        PREPARE."""
+        self._enter(State.FINISHING)
         self._outcome = outcome
-        for index in range(prepared_count):
-            self._send_finish(now_ms, index)
+        for index, call in enumerate(self._commands):
+            if index in self._results and outcome is not Outcome.UNKNOWN:
+                self._send_finish(now_ms, index, call)
 
     def _on_finish_reply(self, now_ms: int, call: Call) -> None:
         index = self._finishing.pop(call)
         if isinstance(call.error, Overloaded):
-            self._send_finish(now_ms, index)
+            self._send_finish(now_ms, index, list(self._commands)[index])
         elif self._is_committed and call.error is not None:
             self._error = call.error
         elif self._is_committed and call.answer is not None:
-            self.answers[index] = call.answer
+            self._results[index] = call.answer
 
     def _end(self) -> None:
         self._enter(State.DONE)
         if self._is_committed and self._error is None and self._cleanup_call is None:
-            for index, call in enumerate(self._commands):
-                if not self._shares[index].grants:
+            for call, share in self._commands.items():
+                if not share.grants:
                     self._acknowledge_answer(call)
-        elif self._is_committed or (self.has_begun_commit and self._commands[-1].answer is None):
+        elif self._is_committed or (self.has_begun_commit and list(self._commands)[-1].answer is None):
             self._withdraw_grants()
         else:
             for call in self._commands:
@@ -303,8 +426,8 @@ class Coordinator:
     def _withdraw_grants(self) -> None:
         """Withdraws each command that may have acquired a grant. This is safe even if the attempt's outcome
         is unknown, because a group applies a withdrawal only after FINISH."""
-        for index, call in enumerate(self._commands):
-            withdrawal = self._withdraw(call) if call.is_kept and self._shares[index].grants else None
+        for call, share in self._commands.items():
+            withdrawal = self._withdraw(call) if call.is_kept and share.grants else None
             if withdrawal is not None and not withdrawal.done:
                 withdrawal.owner = self
                 self._pending_withdrawals += 1
@@ -324,15 +447,16 @@ class Coordinator:
     def cancel(self, now_ms: int, crowded: CrowdedSlots) -> Call:
         """Aborts the attempt unless it is committed, and releases its grants. Returns a call that finishes
         once they are released."""
-        if self._state is State.PREPARING or self._state is State.COMMITTING:
-            crowded.note(self._commands[-1].slot, self._sent_ms, now_ms)
-            self._abort_command(now_ms, self._commands[-1])
+        if self._state is State.PREPARING:
+            self._conclude(now_ms, Outcome.ABORTED)
+        for call in self._unanswered:
+            crowded.note(call.slot, self._sent_ms, now_ms)
+            self._abort_command(now_ms, call)
         return self.withdraw()
 
     def _abort_command(self, now_ms: int, call: Call) -> None:
-        if self._state is State.PREPARING:
+        if call.op == CatalogOp.PREPARE:
             self._waits.give_up(now_ms, call)
-            self._conclude(now_ms, Outcome.ABORTED, len(self.answers))
         if call.done:
             return
         if call.queue is not None:

@@ -52,7 +52,7 @@ class Racing:
 
     async def send_shares(self, *arguments):
         answers = await self.client.send_shares(*arguments)
-        if not answers[-1].code:
+        if not answers[0][1].code:
             await self.write()
         return answers
 

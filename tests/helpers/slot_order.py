@@ -1,6 +1,20 @@
 """Names whose slots have a known order. In a transaction across groups, the highest slot decides."""
 
+from contextlib import contextmanager
+
 from quorate.router.slots import slot_of_name
+
+
+@contextmanager
+def in_slot_order(*clients):
+    """Makes these clients reserve their slots one by one, as they do after a conflict."""
+    for client in clients:
+        client.send_shares = lambda shares, pause_s, _, send=client.send_shares: send(shares, pause_s, True)
+    try:
+        yield
+    finally:
+        for client in clients:
+            del client.send_shares
 
 
 def names_in_slot_order(shards, namespace=""):

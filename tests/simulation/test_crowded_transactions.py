@@ -8,7 +8,7 @@ import trio
 from quorate.router.slots import slot_of_name
 from tests.helpers.chance import SEED
 from tests.helpers.quiet_streams import tell
-from tests.helpers.slot_order import names_in_slot_order
+from tests.helpers.slot_order import in_slot_order, names_in_slot_order
 
 TURNS_A_TIMEOUT = 10
 CALLERS = 3 * TURNS_A_TIMEOUT
@@ -25,8 +25,9 @@ async def story(clients, commits, world):
     for client in clients:
         await add(client)
     began = trio.current_time()
-    for _ in range(TURNS_A_TIMEOUT):
-        await add(clients[0])
+    with in_slot_order(clients[0]):
+        for _ in range(TURNS_A_TIMEOUT):
+            await add(clients[0])
     timeout = trio.current_time() - began
     steady = trio.current_time() + 3 * timeout
 
@@ -64,7 +65,8 @@ async def backlog(clients, world):
 
     await order(clients[0], "first")
     began = trio.current_time()
-    await order(clients[0], "second")
+    with in_slot_order(clients[0]):
+        await order(clients[0], "second")
     turn_s = trio.current_time() - began
     count = int(BACKLOG_S / turn_s)
     async with trio.open_nursery() as callers:

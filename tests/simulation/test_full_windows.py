@@ -7,7 +7,7 @@ from quorate import Overloaded
 from quorate.router.session.core import SessionCore
 from quorate.shards.replica.group import conflicts
 from tests.helpers.quiet_streams import tell
-from tests.helpers.slot_order import names_in_slot_order
+from tests.helpers.slot_order import in_slot_order, names_in_slot_order
 
 WINDOW = 40_000
 LARGE = bytes(10_000)
@@ -61,7 +61,8 @@ async def crowd(waiters, later, client_count, attempts, world):
         await transact(client)
     attempts.clear()
     commits.clear()
-    with trio.fail_after(60):
+    # A PREPARE that meets another client's reservation and does not wait would add an attempt.
+    with trio.fail_after(60), in_slot_order(*clients[1:]):
         async with trio.open_nursery() as callers:
             for client in clients:
                 await run(client)

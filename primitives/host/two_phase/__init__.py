@@ -7,7 +7,7 @@ The client sends each slot its own steps, since sessions, rights, quotas and eve
 to run a transaction is an *attempt* (``router/session/attempts.py``). The attempt's last slot is the
 *deciding slot*.
 
-    PREPARE   to each other slot, in turn   tries the steps, undoes them, stores them, reserves their data
+    PREPARE   to each other slot            tries the steps, undoes them, stores them, reserves their data
     COMMIT    to the deciding slot          runs its steps and writes a decision row; reserves nothing
     FINISH    to the prepared slots         runs or drops the stored steps, and ends the reservation
     RESOLVE   to the deciding slot          says whether the row exists; if not, forbids the COMMIT
@@ -18,10 +18,11 @@ reserved, and no command, timer or linearizable read touches reserved data. So t
 serializable. Data that the steps only read stay open to other readers. If the steps read a primitive that
 does not exist, its name is reserved, so that CREATE must wait.
 
-Requests that conflict wait at the leader (``shards/replica/group/conflicts.py``). All clients take slots in
-the same order, so waits form no cycle. There is one exception. Locks are taken last, so a cycle can form if a
-lock happens to share a slot with other data. The deadline ends such a cycle. FINISH has no sequence number,
-because it must overtake the waiting commands of its own session.
+Requests that conflict wait at the leader (``shards/replica/group/conflicts.py``). An attempt first sends its
+PREPAREs at once, and the leader refuses those that would wait. The next attempt then takes the slots in turn.
+All clients use the same order, so waits form no cycle. There is one exception. Locks are taken last, so a
+cycle can form if a lock happens to share a slot with other data. The deadline ends such a cycle. FINISH has
+no sequence number, because it must overtake the waiting commands of its own session.
 
 A timer ticks in each slot that has reservations or decisions, so that the slot's leader can finish the
 attempts of a client that has died (``shards/engine/jobs/transaction_resolver.py``). Safety depends on no
@@ -38,6 +39,7 @@ deadline cannot make a step fail.
 
 - ``reservations.py``: what is reserved, and what a request touches
 - ``participant.py``: applies the records above
+- ``one_entry.py``: COMMIT_ALL, which replaces them if one group has all slots
 - ``prepared_row.py``: the stored form of a reservation
 - ``pauses.py``: stops decisions for a backup
 """

@@ -44,5 +44,5 @@ def must_pin_lease(call: Call, answer: Answer) -> bool:
 def _may_bind(call: Call) -> bool:
     """Whether a deferred command may bind an entry of a map to the session."""
     if call.type == Type.CATALOG:
-        return call.op in (CatalogOp.TRANSACT, CatalogOp.PREPARE, CatalogOp.COMMIT)
+        return call.op in (CatalogOp.TRANSACT, CatalogOp.PREPARE, CatalogOp.COMMIT, CatalogOp.COMMIT_ALL)
     return call.may_bind_entry

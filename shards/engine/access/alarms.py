@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.partitions.catalog import CatalogOp
-from quorate.primitives.host.transactions import decode_steps, has_steps
+from quorate.primitives.host.transactions import decode_shares, has_shares
 from quorate.primitives.types.etcd.machine import EtcdMachine, Op
 from quorate.primitives.types.etcd.machine_alarms import CORRUPT, NO_SPACE
 from quorate.primitives.wire.records import (
@@ -51,7 +51,7 @@ def is_alarm_change(record: bytes) -> bool:
     if len(record) <= OPERATION_AT:
         return False
     type_, op = record[TYPE_AT], record[OPERATION_AT]
-    if has_steps(type_, op):
+    if has_shares(type_, op):
         return _ALARM_MARKER in record and bool(_decode_changes(record))
     return type_ == ETCD and op == ALARM and bool(_decode_changes(record))
 
@@ -72,8 +72,9 @@ def _decode_changes(record: bytes) -> list[AlarmChange]:
         if command.type == ETCD:
             return [AlarmChange(command.primitive.to_bytes(), command.args)]
         return [
-            AlarmChange(primitive_of(command, part).to_bytes(), part.args)
-            for part in decode_steps(command.op, command.body)
+            AlarmChange(primitive_of(share, part).to_bytes(), part.args)
+            for share, parts in decode_shares(command)
+            for part in parts
             if part.type == ETCD and part.op == ALARM and part.kind != PartKind.QUERY
         ]
     except BadRecord:

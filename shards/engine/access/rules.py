@@ -27,7 +27,7 @@ from quorate.primitives.host.partitions.numbering import (
     position_of,
 )
 from quorate.primitives.host.requests import NAMES, command, query
-from quorate.primitives.host.transactions import decode_steps, has_steps
+from quorate.primitives.host.transactions import decode_shares, has_shares
 from quorate.primitives.replicated.arguments import add_article
 from quorate.primitives.wire.ids import CATALOG_ID, PrimitiveId
 from quorate.primitives.wire.operations import Refused
@@ -160,7 +160,9 @@ class Rules:
             request = decode_command(record)
         except BadRecord:
             return _MALFORMED
-        return self._check_transaction(request) if has_steps(type_, op) else self._check_name_command(request)
+        return (
+            self._check_transaction(request) if has_shares(type_, op) else self._check_name_command(request)
+        )
 
     # --- Requests that give a primitive's id --------------------------------------------------------
 
@@ -216,17 +218,18 @@ class Rules:
     def _check_transaction(self, request: Command) -> Decision:
         """Checks each call of a transaction, up to the first call that is denied or needs a lookup."""
         try:
-            parts = decode_steps(request.op, request.body)
+            shares = decode_shares(request)
         except BadRecord:
             return _MALFORMED
-        for part in parts:
-            decision = (
-                self._check_absence_query(part.args)
-                if is_catalog_query(part)
-                else self._check_step(request, part)
-            )
-            if decision is not _ALLOW:
-                return decision
+        for share, parts in shares:
+            for part in parts:
+                decision = (
+                    self._check_absence_query(part.args)
+                    if is_catalog_query(part)
+                    else self._check_step(share, part)
+                )
+                if decision is not _ALLOW:
+                    return decision
         return _ALLOW
 
     def _check_step(self, request: Command, part: Part) -> Decision:

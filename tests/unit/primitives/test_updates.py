@@ -79,8 +79,8 @@ async def update(shop: Together, kind: str, call: str) -> None:
 
 
 class Port(LocalPort):
-    async def send_shares(self, shares: list[Any], pause_s: float) -> list[Any]:
-        return [await self.send_transaction(slot, body, grants=grants) for slot, body, grants in shares]
+    async def send_shares(self, shares: list[Any], pause_s: float, is_retry: bool) -> list[Any]:
+        return list(enumerate([await self.send_transaction(*one[:2], grants=one.grants) for one in shares]))
 
     def _slot_of(self, resolved: Any, partition: int) -> int:
         return int(resolved.primitive.slot)

@@ -145,7 +145,7 @@ WITH_CALLS: Final = {
     "PREPARE": (CatalogOp.PREPARE, [1, 0, 1, 0]),
     "COMMIT": (CatalogOp.COMMIT, [1, 0, 1, 0]),
 }
-"""They need the rights of their calls. FINISH needs none: it only ends what PREPARE has checked."""
+"""They need the rights of their calls, as COMMIT_ALL does. FINISH only ends what PREPARE has checked."""
 OF_SESSIONS: Final = {"NOOP", "WITHDRAW", "CANCEL", "JOIN", "ATTEND", "LET_GO"}
 """They concern the client's own session only, and need no right. Only ATTEND needs that to write."""
 FRAMES: Final = {
@@ -319,6 +319,25 @@ def test_a_transaction_on_a_partition_needs_the_right_for_the_name_in_another_sl
         )
         asked = users.next(CATALOG_ID, Type.CATALOG, *WITH_CALLS[form], body, slot=slot)
         [answer] = users.ask([encode_command(asked)])
+        refusal = Code.DENIED if right else Code.UNKNOWN_PRIMITIVE
+        assert answer.code == (Code.BAD_REQUEST if needed <= right else refusal)
+
+
+@pytest.mark.parametrize("user", [*WITHOUT, *WITH_RIGHT.values()])
+def test_a_transaction_in_one_entry_needs_the_right_for_the_calls_in_each_slot(
+    users: Users, user: str
+) -> None:
+    right = {name: right for right, name in WITH_RIGHT.items()}.get(user, Right.NONE)
+    users.enter(user)
+    primitives = users.primitives[MapMachine.TYPE], users.primitives[ETCD]
+    for kind, needed in ((PartKind.QUERY, READ), (PartKind.COMMAND, WRITE)):
+        bodies = [
+            encode_parts([Part(primitives[0].revision, MapMachine.TYPE, 1, PartKind.QUERY, WRONG, b"")]),
+            encode_parts([Part(primitives[1].revision, ETCD, 1, kind, WRONG, b"")]),
+        ]
+        args = [n for one, body in zip(primitives, bodies, strict=True) for n in (one.slot, 1, len(body))]
+        call = CATALOG_ID, Type.CATALOG, CatalogOp.COMMIT_ALL, args, b"".join(bodies)
+        [answer] = users.ask([encode_command(users.next(*call, slot=primitives[0].slot))])
         refusal = Code.DENIED if right else Code.UNKNOWN_PRIMITIVE
         assert answer.code == (Code.BAD_REQUEST if needed <= right else refusal)
 

@@ -37,11 +37,12 @@ class Leader(Stage):
     def put(self, key):
         return self.part("map", "PUT", key, body=ONE)
 
-    def admits(self, part, who=None, *, prepares=False, **rest):
+    def admits(self, part, who=None, *, prepares=False, waits=True, **rest):
         who = who or self.group.client(str(self.count))
         call = self.ids[part.type], part.op, part.args, part.body
         if prepares:
-            call = CATALOG_ID, CatalogOp.PREPARE, [next(self.numbers), EPOCH, 1, 0], encode_parts([part])
+            args = [next(self.numbers), EPOCH, 1, 0, *([] if waits else [False])]
+            call = CATALOG_ID, CatalogOp.PREPARE, args, encode_parts([part])
         data = self.group.record(who, *call, type=Type.CATALOG if prepares else part.type, **rest)
         request = Request(self.group.applier, Origin(1, 1, self.count), data, decode_command(data))
         self.count += 1
@@ -234,3 +235,14 @@ def test_waiting_requests_do_not_evict_the_transaction_that_they_wait_for(next_s
     waiting = leader.conflicts.clear()
     assert sum(one.size for one in waiting) <= WAITING_BYTES_MAX
     assert leader.alice.id in [one.session for one in waiting]
+
+
+def test_a_prepare_that_must_not_wait_joins_no_queue():
+    leader = Leader()
+    assert not leader.admits(leader.write, prepares=True, waits=False)
+    assert not leader.admits(leader.write, leader.bob)
+    # Its own data are free, but its session's earlier command waits.
+    assert not leader.admits(leader.put(OTHER), leader.bob, prepares=True, waits=False)
+    assert leader.admits(leader.put(OTHER), prepares=True, waits=False)
+    leader.finish()
+    assert leader.released() == [1]

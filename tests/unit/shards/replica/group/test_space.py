@@ -118,6 +118,19 @@ def test_the_check_of_a_revision_needs_no_space(name: str, op: int) -> None:
     check_command(encode_command(asked), asked, table)
 
 
+def test_a_quota_applies_in_each_slot_of_a_transaction_in_one_entry() -> None:
+    (put,) = (at for at, one in OPERATIONS[TYPES["map"]].commands.items() if one.name == "PUT")
+    steps = encode_parts([Part(PRIMITIVE.revision, TYPES["map"], put, PartKind.COMMAND, [KEY], b"\x01")])
+    own_slot, op = PRIMITIVE.slot + 1, CatalogOp.COMMIT_ALL
+    args = [PRIMITIVE.slot, 1, len(steps), own_slot, 1, len(steps)]
+    asked = Command(bytes(16), 1, own_slot, 1, 1, 0, CATALOG_ID, 0, Type.CATALOG, op, (), args, 2 * steps)
+    table = PartitionTable(lambda primitive: 0)
+    check_command(encode_command(asked), asked, table)
+    table.over = {PRIMITIVE: QuotaErrors(Refused(Code.QUOTA, "the quota is reached"), None, None)}
+    with pytest.raises(Refused, match="quota is reached"):
+        check_command(encode_command(asked), asked, table)
+
+
 def test_each_call_of_a_transaction_is_checked_for_space_and_arguments() -> None:
     def transact(table: PartitionTable, *parts: Part, slot: int = PRIMITIVE.slot) -> None:
         asked = Command(
@@ -236,7 +249,7 @@ def test_only_the_numbers_of_refused_commands_are_taken_when_nothing_can_be_writ
 
 
 BOUNDED = {
-    **dict.fromkeys(("TRANSACT", "PREPARE", "COMMIT"), "each call is checked alone"),
+    **dict.fromkeys(("TRANSACT", "PREPARE", "COMMIT", "COMMIT_ALL"), "each call is checked alone"),
     "CAMPAIGN": "it ends with the session",
     "LOCK": "it ends with the session",
     **dict.fromkeys(
