@@ -3,10 +3,12 @@
 from quorate.primitives.errors import Code
 from quorate.primitives.host.context import HostContext
 from quorate.primitives.host.partitions.catalog import CatalogOp
+from quorate.primitives.host.two_phase.one_entry import OneEntryCommits
 from quorate.primitives.host.two_phase.participant import Participant
 from quorate.primitives.host.two_phase.reservations import Owners, Reservations
-from quorate.primitives.wire.attempt_records import NodeOp
+from quorate.primitives.wire.attempt_records import RESERVED, NodeOp
 from quorate.primitives.wire.records import Type
+from quorate.router.session.attempts import Coordinator
 from quorate.shards.engine.jobs.transaction_resolver import TransactionResolver
 from quorate.shards.replica.group.reads import Reads
 from tests.mutations.registry import mutation
@@ -126,3 +128,35 @@ def _never_unparked(patch):
 @mutation("decisions-stay", "FORGET removes no decision.", rule=TIDY, suites=CALM)
 def _never_forgotten(patch):
     patch.setattr(Participant, "_forget", lambda *_: (Code.OK, b""))
+
+
+@mutation(
+    "refused-prepare-ignored",
+    "An attempt commits although a PREPARE that does not wait was refused.",
+    rule=ALL_OR_NONE,
+    suites=CALM,
+)
+def _refusal_ignored(patch):
+    on_reply = Coordinator._on_prepare_reply
+
+    def accepting(self, now_ms, call, index):
+        if call.answer is not None and call.answer.result == RESERVED:
+            call.answer = call.answer._replace(code=Code.OK)
+        on_reply(self, now_ms, call, index)
+
+    patch.setattr(Coordinator, "_on_prepare_reply", accepting)
+
+
+@mutation("one-entry-ignores-reservation", "COMMIT_ALL uses reserved data.", rule=NEVER_FAILS, suites=CALM)
+def _one_entry_ignores(patch):
+    patch.setattr(OneEntryCommits, "_is_reserved", lambda *_: False)
+
+
+@mutation(
+    "one-entry-ignores-move",
+    "COMMIT_ALL writes to a slot that is frozen for a move.",
+    rule=ALL_OR_NONE,
+    suites=("bank-moves",),
+)
+def _one_entry_moved(patch):
+    patch.setattr(OneEntryCommits, "_has_left", lambda *_: False)

@@ -1,7 +1,7 @@
 """Planted bugs in ``client.atomically``."""
 
 from quorate.primitives.transactions.atomic_reads import Entry, Range
-from quorate.primitives.transactions.atomically import Transaction
+from quorate.primitives.transactions.atomically import Calls, Transaction
 from tests.mutations.registry import mutation
 
 RULE, SUITES = "transactions are strictly serializable", ("bank",)
@@ -30,3 +30,9 @@ def _torn_view(patch):
         return True
 
     patch.setattr(Transaction, "_are_reads_consistent", trusting)
+
+
+@mutation("first-read-unchecked", "The check by queries skips the first read.", rule=RULE, suites=SUITES)
+def _first_unchecked(patch):
+    find_changed = Calls.find_changed
+    patch.setattr(Calls, "find_changed", lambda self, entries: find_changed(self, entries[1:]))

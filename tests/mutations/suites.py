@@ -292,6 +292,7 @@ SUITES: Final[dict[str, Files | Seeds]] = {
         Setting(workloads=("fencing",), groups=1, sessions_ms=(1000,), fault_ms=5000, faults=("client",))
     ),
     "bank": _world(replace(_BANK, faults=(), fault_ms=3000)),
+    "bank-moves": _world(replace(_BANK, groups=1, faults=("move", "new_group", "merge"), fault_ms=4000)),
     "bank-paused": Seeds(partial(run_paused_bank, 10_000)),
     "bank-expired": Seeds(partial(run_paused_bank, 1000)),
     "dice": Seeds(partial(run_dice, "raft")),

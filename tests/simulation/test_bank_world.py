@@ -82,6 +82,10 @@ def test_a_lost_client_of_many_tasks_delays_other_calls_by_at_most_five_seconds(
         ("timers-return-after-finish", "no receipt"),
         ("timers-stay-parked", "parked timer is left"),
         ("decisions-stay", "every transaction ends"),
+        ("refused-prepare-ignored", "bank: "),
+        ("one-entry-ignores-reservation", "steps failed"),
+        ("one-entry-ignores-move", "bank: "),
+        ("first-read-unchecked", "no serial order"),
     ],
 )
 def test_planted_bugs_across_groups_are_noticed(bug, said):
