@@ -243,7 +243,7 @@ def test_the_tables_name_every_operation() -> None:
         if type_ == Type.SESSION:
             assert (set(commands.split()), queries) == (OF_SESSIONS, "")
         elif type_ == Type.CATALOG:
-            assert {*commands.split(), *queries.split()} == {*OF_NAMES, *WITH_CALLS, "FINISH"}
+            assert {*commands.split(), *queries.split()} == {*OF_NAMES, *WITH_CALLS, "COMMIT_ALL", "FINISH"}
         elif NAMES[type_] in COMMANDS:
             assert (COMMANDS[NAMES[type_]], QUERIES[NAMES[type_]]) == (commands, queries)
     assert COMMANDS.keys() == QUERIES.keys() <= set(NAMES.values())
