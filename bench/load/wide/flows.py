@@ -168,18 +168,16 @@ async def _consume(client: Client, size: int) -> int:
 
 async def _send(client: Client, size: int) -> int:
     group = s.GROUP.open(client, size)
-    async with await group.join("member") as membership:
-        messages = membership.messages()
+    all_answered = trio.Event()
 
-        async def reply() -> int:
-            for _ in range(CALLERS):
-                await membership.acknowledge(await anext(messages), TEXT)
-            return 2 * CALLERS
+    async def reply(_message: object) -> str:
+        return TEXT
 
-        async def send() -> int:
-            return await _for_all_callers(partial(group.send_any, TEXT))
-
-        return sum(await run_concurrently([reply, send]))
+    async with await group.join("member") as membership, trio.open_nursery() as nursery:
+        nursery.start_soon(partial(membership.serve, reply, until=all_answered.wait))
+        sent = sum([await _for_all_callers(partial(group.send_any, TEXT)) for _ in range(TASKS // CALLERS)])
+        all_answered.set()
+    return 2 * sent
 
 
 ASYNC: Final = (
@@ -200,7 +198,7 @@ ASYNC: Final = (
     Trial("map put and its event", s.MAP, Like.LONE_PUT, _watch),
     Trial("log append and its tail", s.LOG, Like.LONE_PUT, _tail),
     Trial("log consume, each", s.LOG, Like.GET, _consume),
-    Trial("group send_any, receive, acknowledge", s.GROUP, Like.PUT, _send),
+    Trial("group send_any, serve", s.GROUP, Like.PUT, _send),
 )
 BLOCKING: Final = (
     Trial("work queue submit_many, serve", s.WORK_QUEUE, Like.PUT, in_thread(_serve_blocking)),
