@@ -50,7 +50,7 @@ class Scene:
 
 
 @pytest.fixture
-async def scene(nursery: trio.Nursery, autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch) -> Scene:
+async def scene(nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch) -> Scene:
     """Every handler seems to take a microsecond, so batches grow as far as they may."""
     scene, ticks = Scene(nursery), count()
     command = scene.port.command
@@ -66,7 +66,9 @@ async def scene(nursery: trio.Nursery, autojump_clock: MockClock, monkeypatch: p
 
 @pytest.mark.parametrize("to", [None, "a"])
 @pytest.mark.parametrize("level", [LEVEL_MIN, LEVEL])
-async def test_each_message_is_answered_once_in_order(scene: Scene, level: int, to: str | None) -> None:
+async def test_each_message_is_answered_once_in_order(
+    scene: Scene, autojump_clock: MockClock, level: int, to: str | None
+) -> None:
     scene.raft_group.entry_level = level
     member = await scene.group.join("a")
     await scene.send(range(150), to)
@@ -81,7 +83,9 @@ async def test_each_message_is_answered_once_in_order(scene: Scene, level: int, 
     await member.leave()
 
 
-async def test_a_stuck_handler_delays_neither_earlier_replies_nor_later_messages(scene: Scene) -> None:
+async def test_a_stuck_handler_delays_neither_earlier_replies_nor_later_messages(
+    scene: Scene, autojump_clock: MockClock
+) -> None:
     async def stick(message: Message) -> None:
         if message.value == 20:
             await trio.sleep_forever()
@@ -97,7 +101,7 @@ async def test_a_stuck_handler_delays_neither_earlier_replies_nor_later_messages
 
 
 async def test_a_handler_that_computes_for_long_gives_the_rest_of_its_batch_to_others(
-    scene: Scene, monkeypatch: pytest.MonkeyPatch
+    scene: Scene, autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     now = 0.0
     monkeypatch.setattr(scene.port, "clock_seconds", lambda: now)
@@ -114,7 +118,9 @@ async def test_a_handler_that_computes_for_long_gives_the_rest_of_its_batch_to_o
     assert len(scene.replies) == 30 and scene.replies[21] == Reply("b", -21)
 
 
-async def test_slow_handlers_take_nothing_ahead(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_slow_handlers_take_nothing_ahead(
+    scene: Scene, autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async def work(message: Message) -> None:
         await trio.sleep(0.03)
 
@@ -126,7 +132,9 @@ async def test_slow_handlers_take_nothing_ahead(scene: Scene, monkeypatch: pytes
 
 
 @pytest.mark.parametrize("end", ["until", "error", "cancellation"])
-async def test_a_call_that_ends_sends_its_replies_and_returns_the_rest(scene: Scene, end: str) -> None:
+async def test_a_call_that_ends_sends_its_replies_and_returns_the_rest(
+    scene: Scene, autojump_clock: MockClock, end: str
+) -> None:
     member, stop = await scene.group.join("a"), trio.Event()
 
     async def handle(message: Message) -> int:
@@ -150,7 +158,9 @@ async def test_a_call_that_ends_sends_its_replies_and_returns_the_rest(scene: Sc
     assert scene.handled == list(range(40)) and len(scene.replies) == 40
 
 
-async def test_an_idle_call_returns_when_it_is_stopped_or_the_member_leaves(scene: Scene) -> None:
+async def test_an_idle_call_returns_when_it_is_stopped_or_the_member_leaves(
+    scene: Scene, autojump_clock: MockClock
+) -> None:
     member = await scene.group.join("a")
     await member.serve(scene.negate, until=wait_all_tasks_blocked)
     await scene.send(range(1))
@@ -161,8 +171,8 @@ async def test_an_idle_call_returns_when_it_is_stopped_or_the_member_leaves(scen
     assert scene.replies == {0: Reply("a", 0)}
 
 
-async def test_a_lost_member_starts_no_further_message_and_a_registration_goes_on(
-    scene: Scene, monkeypatch: pytest.MonkeyPatch
+async def test_a_lost_member_starts_no_further_message_and_a_registration_continues(
+    scene: Scene, autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     losses = {20, 35}
     monkeypatch.setattr(scene.port, "_warn", [].append)
@@ -183,7 +193,7 @@ async def test_a_lost_member_starts_no_further_message_and_a_registration_goes_o
     assert scene.replies == {number: Reply("a", -number) for number in range(40)}
 
 
-async def test_large_replies_fit_into_their_commands(scene: Scene) -> None:
+async def test_large_replies_fit_into_their_commands(scene: Scene, autojump_clock: MockClock) -> None:
     async def inflate(message: Message) -> bytes:
         scene.handled.append(message.value)
         return bytes(DATA_BYTES_MAX - 10)
