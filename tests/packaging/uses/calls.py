@@ -384,12 +384,17 @@ async def elections(election: quorate.Election[User]) -> None:
         assert_type(leadership.leader, quorate.Candidate[User] | None)
 
 
+async def reply_to(message: quorate.Message[Job]) -> int:
+    return message.number
+
+
 async def groups(group: quorate.Group[User, Job, int]) -> None:
     member: quorate.Membership[User, Job, int] = await group.join("a", ANN)
     await member.update(ANN)
     assert_type((await member.receive()).value, Job)
     async for message in member.messages():
         await member.acknowledge(message, 1)
+    await member.serve(reply_to)
     assert_type(await group.member("a"), quorate.Member[User] | None)
     assert_type((await group.send_any(Job.REPORT)).value, int)
     print(await group.send("a", Job.REPORT), await group.send_all(Job.REPORT), await group.try_join("b", ANN))
@@ -401,6 +406,7 @@ async def groups(group: quorate.Group[User, Job, int]) -> None:
         assert_type((await registration.receive()).value, Job)
         async for message in registration.messages():
             await registration.acknowledge(message, 1)
+        await registration.serve(reply_to)
 
 
 class Credits(quorate.StateMachine, version=1):
