@@ -101,8 +101,9 @@ def test_a_query_with_anything_wrong_is_refused(type_: int, op: int, operation: 
     _refuses(stage, cases)
     [answer] = stage.ask([encode_query(good)])
     # The methods of a user's class are not described here, so no arguments are right.
+    calls_a_class = OPERATIONS[type_].has_class or operation.name == "ASK_NEW"
     # Their revision may be from before the key space was created.
-    assert answer.code <= Code.CONDITION or answer.code == Code.COMPACTED or OPERATIONS[type_].has_class
+    assert answer.code <= Code.CONDITION or answer.code == Code.COMPACTED or calls_a_class
 
 
 def test_a_type_or_an_operation_that_is_not_described_is_none() -> None:

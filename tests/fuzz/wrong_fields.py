@@ -138,8 +138,11 @@ def right_argument(argument: Argument) -> Any:
 def right(operation: Operation) -> tuple[list[Any], bytes]:
     """Returns valid arguments and a valid body, including the optional ones."""
     args = [right_argument(argument) for argument in (*operation.arguments, *operation.each)]
+    steps = encode_parts([Part(1, MapMachine.TYPE, QueryOp.SIZE, PartKind.QUERY, [], b"")])
     if operation.name in ("TRANSACT", "PREPARE", "COMMIT") and operation.deferred:  # Those of the catalog.
-        return args, encode_parts([Part(1, MapMachine.TYPE, QueryOp.SIZE, PartKind.QUERY, [], b"")])
+        return args, steps
+    if operation.name == "COMMIT_ALL":
+        return [1, 1, len(steps), 2, 1, len(steps)], 2 * steps
     if operation.body == Body.VALUE:
         return args, _REQUESTS.get(operation.name.removesuffix("_KEPT").removesuffix("_LARGE"), VALUE)
     if operation.body == Body.VALUES:

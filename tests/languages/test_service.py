@@ -16,6 +16,7 @@ from quorate.primitives.errors import ClientClosed, Retry
 from quorate.primitives.wire.codec import decode_value
 from quorate.primitives.wire.codec import encode_value as cbor
 from quorate.shards.frontends.api.errors import describe_error
+from quorate.shards.frontends.api.handle_caches import HandleBudget
 from quorate.shards.frontends.api.messages import encode
 from quorate.shards.frontends.api.sessions import Session
 from quorate.shards.frontends.api.watches import STALL_S, STALLED_MAX
@@ -432,7 +433,8 @@ it.StalledWatches.wait_for_reader = stall
 
 def test_a_session_allows_for_what_its_program_has_seen_in_an_earlier_one(node):
     async def follows_another():
-        session, started = Session("caller", lambda _: quorate.connect(node.url), GUARD_S, None), trio.Event()
+        session = Session("caller", lambda _: quorate.connect(node.url), GUARD_S, None, budget=HandleBudget())
+        started = trio.Event()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(session.run, started.set)
             await started.wait()
