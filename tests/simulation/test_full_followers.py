@@ -58,6 +58,14 @@ class Stage:
             self.cluster.up[node].engine.disk.shortage = shortage
         self._heap.run_until(self._heap.now_ms + REPORTED_MS)
 
+    def crash(self, node: NodeId) -> None:
+        """Crashes a node, and waits until the others have noticed."""
+        self.cluster.crash(node)
+        assert self._heap.run_until(
+            self._heap.now_ms + PATIENCE_MS,
+            lambda: all(node not in one.engine.forwarding.working_peers for one in self.cluster.up.values()),
+        )
+
     def call(self, call: Coroutine[Any, Any, Any]) -> Any:
         task: Task[Any] = Task(call, lambda task: None)
         self.client.track(task)
@@ -97,7 +105,7 @@ def test_new_data_needs_a_majority_with_space(nodes: int, ordering: str) -> None
 def test_a_voter_that_is_down_has_no_space_to_offer() -> None:
     stage = Stage(3, RAFT)
     down, full = stage.followers
-    stage.cluster.crash(down)
+    stage.crash(down)
     stage.set_shortage([full], Shortage.LOW)
     with pytest.raises(DiskFull, match=f"the disk of node n{full} is full"):
         stage.call(stage.users.put("bob", 1))

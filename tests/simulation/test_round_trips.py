@@ -52,7 +52,7 @@ BOUNDS: dict[tuple[int, int], str] = {
         KeyLock.__aenter__ Lock.__aenter__ ReadLock.__aenter__ Semaphore.__aenter__ WriteLock.__aenter__""",
     (2, 5): "cached watch observe delete_namespace",
     # Several locks are acquired in the order of their names, three of them here.
-    (3, 6): "configure send_all Locks.acquire Locks.try_acquire",
+    (3, 6): "configure send_all Locks.acquire Locks.try_acquire Membership.serve Registration.serve",
     (4, 8): "consume Locks.__aenter__",
     # A timer starts the deletion of partitions, at the next tick.
     (7, 8): """
@@ -154,7 +154,7 @@ async def make_owner(zones: Zones, client: quorate.Client, call: str) -> Any:
         await FILL[kind](owner)
     if method in ("send", "send_all", "send_any"):
         zones.tasks.start_soon(acknowledge_all, await owner.join("a"))
-    elif method in ("receive", "messages", "acknowledge"):
+    elif method in ("receive", "messages", "acknowledge", "serve") and kind != "WorkQueue":
         zones.tasks.start_soon(shop.group("p").send, "a", 1)
     return owner
 
@@ -192,7 +192,7 @@ async def make_call(zones: Zones, client: quorate.Client, call: str) -> Call:
     elif call == "WorkQueue.result":
         arguments = (await owner.submit(1, priority=1, keep_result=60),)
         await owner.complete_many(await owner.take_many(2))
-    elif call == "WorkQueue.serve":
+    elif method == "serve":
         return partial(serve_one, owner)
 
     async def run() -> None:
@@ -202,13 +202,13 @@ async def make_call(zones: Zones, client: quorate.Client, call: str) -> Call:
     return run
 
 
-async def serve_one(queue: quorate.WorkQueue) -> None:
+async def serve_one(worker: Any) -> None:
     served = trio.Event()
 
-    async def handle(task: quorate.Task) -> None:
+    async def handle(item: object) -> None:
         served.set()
 
-    await queue.serve(handle, until=served.wait)
+    await worker.serve(handle, until=served.wait)
 
 
 async def use(thing: Any, method: str) -> None:
@@ -288,8 +288,8 @@ TRANSACTIONS: dict[str, tuple[tuple[int, int], Callable[[Any, Any], Awaitable[An
         lambda client, it: client.atomically(lambda tx: tx.get_many(it, KEYS[:10])),
     ),
     "reading one key": ((3, 6), lambda client, it: client.atomically(lambda tx: tx.get(it, KEYS[0]))),
-    "reading a range": (
-        (3, 6),
+    "reading a range, which reserves": (
+        (4, 8),
         lambda client, it: client.atomically(lambda tx: tx.range(it, KEYS[10], KEYS[11])),
     ),
     "transact on ten keys": (

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import signal
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -237,7 +238,7 @@ def test_data_in_memory_causes_a_warning(
 def test_help_names_every_workload(run: Ran) -> None:
     code, out, _ = run("--help")
     assert code == 0
-    words = set(out.replace(",", " ").replace(".", " ").split())
+    words = set(re.sub(r"-\n +", "-", out).replace(",", " ").replace(".", " ").split())
     assert WORKLOADS.keys() <= words
 
 

@@ -273,10 +273,12 @@ async def test_ranks_that_pass_between_two_flushes_never_reach_the_store() -> No
         await of.increment("a")
     deletions: list[bytes] = []
     write = group.rows.write
-    group.rows.write = lambda prefix, rows: (
-        deletions.extend(key for key, row in rows.items() if row is None and key.endswith(encode_key("a"))),
-        write(prefix, rows),
-    )
+
+    def note_deletions(prefix, rows) -> None:
+        deletions.extend(key for key, row in rows.items() if row is None and key.endswith(encode_key("a")))
+        write(prefix, rows)
+
+    group.rows.write = note_deletions
     group.flush()
     assert len(deletions) == 1
 
