@@ -3,6 +3,9 @@
 One page is atomic. After several pages, the client asks each partition whether the keys have changed since
 their page was read. If none has, all pages were true when the last one arrived. That check writes nothing and
 delays no writer. If the keys keep changing, a read-only transaction reserves and reads them.
+
+The check is left out if each entry has a revision that the client had seen before the call. All entries were
+then true when the call began.
 """
 
 from __future__ import annotations
@@ -17,6 +20,7 @@ from quorate.primitives.handles.many import count_fitting_keys, fetch_many, fetc
 from quorate.primitives.handles.steps import NotApplied, ReadStep
 from quorate.primitives.replicated.unchanged import UNCHANGED_OP
 from quorate.primitives.wire.limits import PAGE_ROWS_MAX
+from quorate.primitives.wire.operations import ENTRY_HEADER
 from quorate.primitives.wire.pages import decode_series
 from quorate.primitives.wire.records import Answer, Read
 
@@ -95,8 +99,13 @@ async def _read_and_check(handle: Handle, query: ManyQuery, keys: Sequence[bytes
     if (resolved := ref.last) is None:
         return None
     unread: dict[int, list[bytes]] = {}
+    seen: dict[int, int] = {}
     for key in keys:
-        unread.setdefault(port._locate(resolved, key)[1], []).append(key)
+        slot, number = port._locate(resolved, key)
+        if number not in unread:
+            unread[number], seen[number] = [], port._seen_in_slot(slot)
+        unread[number].append(key)
+    are_old = query.has_revisions
     contents: dict[bytes, bytes | None] = {}
     rounds: list[list[_Page]] = []
     are_few = len(_first_page(list(keys))) == len(keys)
@@ -110,12 +119,17 @@ async def _read_and_check(handle: Handle, query: ManyQuery, keys: Sequence[bytes
                 if answer is None or ref.last != resolved:
                     return None
                 series = decode_series(answer.result)
+                # An answer below the seen revision comes from a database that has lost writes.
+                are_old = are_old and seen[number] <= answer.revision and _are_up_to(seen[number], series)
                 contents.update(zip(page_keys, series, strict=False))
                 pages.append((number, page_keys[: len(series)], answer))
                 if len(series) < len(before[number]):
                     unread[number] = before[number][len(series) :]
-        # If the last round has a single page, the moment of that page serves for all, and it needs no check.
-        for pages in rounds[:-1] if len(rounds[-1]) == 1 else rounds:
+        if are_old:
+            rounds.clear()
+        elif len(rounds[-1]) == 1:  # The moment of that page serves for all, so it needs no check.
+            rounds.pop()
+        for pages in rounds:
             if not await _are_unchanged(handle, query, pages) or ref.last != resolved:
                 return None
     except Deleted:
@@ -123,6 +137,11 @@ async def _read_and_check(handle: Handle, query: ManyQuery, keys: Sequence[bytes
             raise
         return None
     return [contents[key] for key in keys]
+
+
+def _are_up_to(revision: int, contents: Contents) -> bool:
+    """Whether all these entries exist, and none was written after ``revision``."""
+    return all(one is not None and ENTRY_HEADER.unpack_from(one)[0] <= revision for one in contents)
 
 
 def _first_page(keys: list[bytes]) -> list[bytes]:

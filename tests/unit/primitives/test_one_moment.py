@@ -90,6 +90,15 @@ async def test_writes_to_other_keys_cost_no_further_query(kind) -> None:
         assert reader.queries == queries
 
 
+@pytest.mark.parametrize("kind", ["map", "sorted_map"])
+async def test_only_entries_from_before_the_call_need_no_check(kind) -> None:
+    ours, theirs, keys = await open_both(kind, reader := Reader(Group()))
+    await theirs.put_many(dict.fromkeys(keys, 1))
+    assert await ours.get_many(keys) == dict.fromkeys(keys, 1) and reader.queries == 2
+    reader.writes = [lambda: theirs.put_many(dict.fromkeys(keys, 2))]
+    assert await ours.get_many(keys) == dict.fromkeys(keys, 2)
+
+
 async def test_entries_whose_session_ends_between_two_pages_vanish_together() -> None:
     ours, theirs, keys = await open_both("map", reader := Reader(Group()))
     await theirs.put_many(dict.fromkeys(keys, 1), session=True)
