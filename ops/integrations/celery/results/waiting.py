@@ -29,7 +29,7 @@ class KeyWatcher:
 
     It reads all keys once. Then it watches up to ``window`` unfinished keys at a time. As those keys finish,
     it watches the next ones. It reads each batch of keys before it watches them, so an already finished task
-    needs no watch. The read of the last unfinished key goes on as a watch if the key is missing.
+    needs no watch. The read of the last unfinished key continues as a watch if the key is missing.
 
     Only the caller's thread changes this object. The client's thread puts callbacks (steps) into the inbox,
     and the caller's thread runs them."""
