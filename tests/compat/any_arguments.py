@@ -112,6 +112,8 @@ class Arguments:
                 for argument in operation.each:
                     args.append(len(value) if isinstance(argument, Length) else self._item(argument))
                 body += value
+        if operation.name == "SUBMIT_WITH":  # A key must be valid, and allows only one value.
+            args[3] = choose.choice(KEYS) if len(args) == 8 else b""
         if operation.body == Body.OLD_AND_NEW:
             old = choose.choice(VALUES)
             lengths = [at for at, one in enumerate(operation.arguments) if isinstance(one, Length)]
