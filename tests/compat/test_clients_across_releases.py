@@ -69,6 +69,13 @@ def test_todays_client_and_commands_name_the_remedy_at_an_older_node(release, re
         assert_refused(url)
 
 
+def test_a_type_that_release_1_3_lacks_asks_for_an_upgrade(tmp_path):
+    with a_node_of(take_release("1.3"), tmp_path) as url, blocking.connect(url) as client:
+        limit = client.rate_limit("calls", rate=1, per=1)
+        with pytest.raises(UpgradeNeeded, match="upgrade all nodes"):
+            limit.try_acquire("key")
+
+
 def test_the_remedy_works_for_a_cluster_of_1_3_at_a_lower_level(tmp_path):
     release_1_2, release_1_3 = take_release("1.2"), take_release("1.3")
     with a_cluster(tmp_path, groups=1) as cluster:
