@@ -128,7 +128,9 @@ class Caller:
         try:
             result = call()
         except Failed as error:
-            is_too_new = error.kind == "UpgradeNeeded" and self.type in NEW_TYPES
+            is_too_new = self.type in NEW_TYPES and (
+                error.kind == "UpgradeNeeded" or "the service may be older than the client" in str(error)
+            )
             assert error.kind in EXPECTED or is_too_new, (self.name, op, args)
             note("fail" if error.retry == "safe" else "info", self.process, error=str(error))
             self.process = f"{self.stem}#{next(self.episode.numbers)}"
