@@ -13,7 +13,7 @@ from quorate.bench.harness.ports import HOST
 
 _CHUNK_BYTES: Final = 1 << 16
 _CHUNKS_MAX: Final = 1024
-"""The chunks under way in one direction of a connection. Beyond that, the sender waits."""
+"""The most chunks that a relay buffers in one direction of a connection. Then the sender waits."""
 
 
 class DelayingRelay:

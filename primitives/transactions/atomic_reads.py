@@ -147,7 +147,7 @@ class Entry:
     @property
     def has_revision(self) -> bool:
         """Whether the entry was read with a revision, which never returns once the entry has changed. An
-        absent entry or a counter may change and return to what was read."""
+        absent entry or a counter may change, and then have its earlier value again."""
         return bool(self.revision) and not isinstance(self.handle, Counter)
 
     def read(self) -> Step[Any]:
