@@ -20,6 +20,8 @@ from tests.compat.apply_entries import SLOTS, Outcome
 from tests.compat.log_writer import SLOT, TYPES, Log, Session, Writer, call
 
 LEVEL_OF_1_3: Final = 16
+_COMMIT_ALL: Final = 15
+"""``CatalogOp.COMMIT_ALL``. This module also runs on release 1.3, which lacks the name."""
 
 
 class Entries(Writer):
@@ -66,6 +68,7 @@ class Entries(Writer):
             (10, 14, self._commit),
             (40, 14, self._finish),
             (8, 16, self._take_over),
+            (10, 17, self._commit_all),
         ]
         for _ in range(steps):
             find = self.log.applier.session_table.find_for_client
@@ -263,6 +266,15 @@ class Entries(Writer):
             ticket = [self.epoch, self.log.applier.revision - self.random.choice([0, 0, 2])]
             args = [self.next_number(), *ticket, *range(20, self.random.choice([20, 21, 23]))]
             self.catalog(session, CatalogOp.COMMIT, args, encode_parts(parts))
+
+    def _commit_all(self, session: Session) -> None:
+        if parts := self._choose_steps():
+            is_absent = Part(
+                NAME_LOOKUP, Type.CATALOG, CatalogOp.IS_ABSENT, PartKind.QUERY, ["", "", 16], b""
+            )
+            own, other = encode_parts(parts), encode_parts([is_absent])
+            args = [SLOT, self.epoch, len(own), SLOTS[1], 1, len(other)]
+            self.catalog(session, _COMMIT_ALL, args, own + other)
 
     def _finish(self, _: Session) -> None:
         choose, what = self.random, self.random.random()

@@ -110,7 +110,7 @@ class MessageServer:
 
     async def _handle_batch(self, membership: Recipient, messages: Sequence[Numbered]) -> int:
         """Returns how many messages the handler would start in ``AHEAD_SECONDS``, at least 1."""
-        clock = self._port.clock_seconds
+        clock = self._port._read_stopwatch
         start, count, reply_bytes = clock(), 0, 0
         self._waiting.extend(messages)
         timer = BackgroundTask(partial(self._settle_late, membership))

@@ -60,7 +60,7 @@ async def scene(nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch) -> Scene
         return command(ref, op, *arguments, **options)
 
     monkeypatch.setattr(scene.port, "command", record)
-    monkeypatch.setattr(scene.port, "clock_seconds", lambda: next(ticks) / 1e6)
+    monkeypatch.setattr(scene.port, "_read_stopwatch", lambda: next(ticks) / 1e6)
     return scene
 
 
@@ -104,7 +104,7 @@ async def test_a_handler_that_computes_for_long_gives_the_rest_of_its_batch_to_o
     scene: Scene, autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     now = 0.0
-    monkeypatch.setattr(scene.port, "clock_seconds", lambda: now)
+    monkeypatch.setattr(scene.port, "_read_stopwatch", lambda: now)
 
     async def compute(message: Message) -> None:
         nonlocal now
@@ -124,7 +124,7 @@ async def test_slow_handlers_take_nothing_ahead(
     async def work(message: Message) -> None:
         await trio.sleep(0.03)
 
-    monkeypatch.setattr(scene.port, "clock_seconds", trio.current_time)
+    monkeypatch.setattr(scene.port, "_read_stopwatch", trio.current_time)
     await scene.send(range(10))
     await scene.start(await scene.group.join("a"), work)
     await trio.sleep(1)
