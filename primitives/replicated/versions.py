@@ -66,6 +66,10 @@ VERSIONS_SCANNED_MAX: Final = 16
 """The maximum number of versions of one key that a listing scans. If a key has more, the listing seeks
 directly to the version that it needs."""
 EVENT_ID_BYTES: Final = 10
+UNDONE_CHANGES_MAX: Final = 500
+"""The maximum number of later changes that :func:`count_quickly` undoes to count at an earlier revision."""
+_EVENT_BYTES: Final = 4096
+"""A large event counts as one more change for each this many bytes."""
 
 _COMPACTED: Final = b"compacted"
 """The key of the ``META`` row with the oldest revision that can be read."""
@@ -239,6 +243,62 @@ class BoundedScan:
             markers_left -= 1
             if markers_left <= 0:
                 stop_key = key
+
+
+def count_quickly(
+    view: View, start: bytes, end: bytes, revision: int, scanned_max: int
+) -> tuple[int, bytes] | None:
+    """Counts the entries that :func:`scan_range` would yield, with ``TableView.count``, and returns what that
+    returns. Returns None if the caller must scan: outside a client's query, while a removal in the range
+    awaits its cleanup, and if too much has changed since ``revision``."""
+    for removal in _load_removals(view):
+        if (not end or removal.start < end) and (not removal.end or start < removal.end):
+            return None
+    entries = view.view(ENTRIES)
+    # Counting an empty range shows whether the table can count here. A command must not even read the
+    # changes, because scanned rows count toward its limits, and it must apply alike in every release.
+    if entries.count(start, start, 0) is None:
+        return None
+    changes = _list_count_changes(view, revision) if 0 < revision < view.revision else []
+    if changes is None:
+        return None
+    counted = entries.count(start, end or None, scanned_max)
+    if counted is None:
+        return None
+    total, next_key = counted
+    stop = next_key or end
+    for key, change in changes:
+        if start <= key and (not stop or key < stop):
+            total -= change
+    return total, next_key
+
+
+def _list_count_changes(view: View, revision: int) -> list[tuple[bytes, int]] | None:
+    """Lists how ``ENTRIES`` differs from the state at ``revision``: the key and 1 for each row that is newer,
+    and the key and -1 for each version that has ended since. Returns None if there are too many changes."""
+    if not view.has_history_after(revision):
+        return None
+    changes: list[tuple[bytes, int]] = []
+    changed_keys: set[bytes] = set()
+    events_left = UNDONE_CHANGES_MAX
+    for key, size in view.changes_after(revision):
+        events_left -= 1 + size // _EVENT_BYTES
+        if events_left < 0:
+            return None
+        changed_keys.add(key)
+    # The event of a removal names no keys, so the ended versions come from their index.
+    versions_left = UNDONE_CHANGES_MAX
+    for index_key, _ in view.view(ENDED).scan(U64.pack(revision + 1)):
+        versions_left -= 1
+        if versions_left < 0:
+            return None
+        if revision_of(index_key[-8:]) <= revision:
+            changes.append((_decode_key_prefix(index_key[8:-8]), -1))
+    for key in changed_keys:
+        row = view.view(ENTRIES).get(key)
+        if row is not None and revision_of(row) > revision:
+            changes.append((key, 1))
+    return changes
 
 
 def _scan_entries(

@@ -10,6 +10,7 @@ from quorate.primitives.replicated.versions import (
     EVENT_ID_BYTES,
     BoundedScan,
     ScanBudget,
+    count_quickly,
     find,
     scan_range,
     value_of,
@@ -182,10 +183,19 @@ def read_range(
             view, request.key, end_of(request.range_end), group_revision, reverse=is_reversed, passing=passing
         )
     )
+    may_count_quickly = passing is None
     for key, row in scan.rows():
         if count == SCANNED_MAX or (passing is not None and passing.left < _BUDGET_RESERVE):
             more_flags |= PageFlag.UNCOUNTED
             break
+        if may_count_quickly and (not lists_entries or more_flags & PageFlag.FOLLOWS):
+            may_count_quickly = False
+            start, end = (request.key, key + b"\x00") if is_reversed else (key, end_of(request.range_end))
+            rest = count_quickly(view, start, end, group_revision, SCANNED_MAX - count)
+            if rest is not None:
+                count += rest[0]
+                more_flags |= PageFlag.UNCOUNTED if rest[1] else 0
+                break
         count += 1
         last_scanned_key = key
         if not lists_entries or more_flags & PageFlag.FOLLOWS or not _row_passes_filters(request, row):
@@ -210,10 +220,13 @@ def read_range(
 
 
 def count_range(view: View, key: bytes, range_end: bytes, group_revision: int) -> tuple[int, bytes]:
-    """Counts up to ``SCANNED_MAX`` entries of a range. Returns the count, and the key from which to continue,
-    or ``b""`` if the count is complete."""
+    """Counts the entries of a range, and scans up to ``SCANNED_MAX`` of them. Returns the count, and the key
+    from which to continue, or ``b""`` if the count is complete."""
     if is_empty(key, range_end):
         return 0, b""
+    counted = count_quickly(view, key, end_of(range_end), group_revision, SCANNED_MAX)
+    if counted is not None:
+        return counted
     count = 0
     scan = BoundedScan(scan_range(view, key, end_of(range_end), group_revision))
     for entry_key, _ in scan.rows():
