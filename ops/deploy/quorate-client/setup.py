@@ -31,6 +31,7 @@ DEPENDENCIES: Final = {
     "outcome",
     "trio",
     "typing-extensions",
+    "webencodings",
     "xxhash",
 }
 WINDOWS: Final = "Operating System :: Microsoft :: Windows"
