@@ -18,12 +18,13 @@ from subprocess import SubprocessError
 from typing import Final
 
 from quorate.bench.harness.arguments import say
-from quorate.bench.harness.program import EXIT_INTERRUPTED, EXPECTED_ERRORS, Program, first_leaf_error
+from quorate.bench.harness.program import EXIT_INTERRUPTED, EXPECTED_ERRORS, Program
 from quorate.bench.load.growth import loads, size, state, written
 from quorate.bench.load.growth.options import Options, add_options
 from quorate.bench.load.growth.results import Growth, read_results, write_results
 from quorate.bench.load.growth.shown import build_sections
 from quorate.bench.load.scenario.reports import describe_run, publish
+from quorate.primitives.exception_groups import first_leaf_error
 
 SECTIONS: Final[dict[str, Callable[[Options], Iterator[object]]]] = {
     "state": state.measure,

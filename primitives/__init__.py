@@ -9,6 +9,7 @@
 - ``host/``: runs the state machines of a Raft group
 - ``registry.py``: one line for each type; ``levels.py``: the feature levels that this release supports
 - ``errors.py``: the errors that users see; ``public.py``: gives classes their public module names
+- ``exception_groups.py``: finds the errors inside a group
 - ``process_local.py``: values that a forked process must not use
 - ``version.py``: Quorate's version. It is here because every program imports this package
 """

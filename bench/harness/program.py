@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from quorate.bench.harness.arguments import say
 from quorate.primitives.errors import QuorateError
+from quorate.primitives.exception_groups import first_leaf_error, leaf_errors
 from quorate.router.extras import format_install_hint
 from quorate.shards.requirements import require_linux, require_rocksdb
 
@@ -75,15 +76,3 @@ def interrupt_on_sigterm() -> None:
     signal.signal(signal.SIGINT, signal.default_int_handler)
     # Raise SIGINT instead of KeyboardInterrupt, because trio has its own handler for SIGINT.
     signal.signal(signal.SIGTERM, lambda number, frame: signal.raise_signal(signal.SIGINT))
-
-
-def leaf_errors(error: BaseException) -> list[BaseException]:
-    """The errors within nested exception groups, or the error itself."""
-    if isinstance(error, BaseExceptionGroup):
-        return [cause for inner in error.exceptions for cause in leaf_errors(inner)]
-    return [error]
-
-
-def first_leaf_error(error: BaseException) -> BaseException:
-    """Returns the first error within nested exception groups, or ``error`` itself if it is not a group."""
-    return leaf_errors(error)[0]

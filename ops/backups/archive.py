@@ -20,7 +20,6 @@ keys, so rows that have not changed since the last backup give the same chunks a
 from __future__ import annotations
 
 import hashlib
-import os
 import struct
 import zlib
 from collections.abc import Iterable, Iterator
@@ -31,7 +30,7 @@ from typing import BinaryIO, Final, NamedTuple
 from quorate.primitives.host.partitions.numbering import INHERITED_STATE
 from quorate.primitives.host.rows.layout import table_prefix
 from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT
-from quorate.shards.storage.store.small_file import sync_directory
+from quorate.shards.storage.store.atomic_files import sync_directory, write_atomically
 
 MAGIC: Final = b"QUORATE BACKUP\n"
 VERSION: Final = 1
@@ -152,10 +151,9 @@ class BackupWriter:
                 return len(stored)
         stored = zlib.compress(content, 1)
         path.parent.mkdir(parents=True, exist_ok=True)
-        temporary = path.with_suffix(".new")
-        self._created.extend([temporary] if path.exists() else [temporary, path])
-        write_durably(temporary, stored)
-        temporary.rename(path)
+        if not path.exists():
+            self._created.append(path)
+        write_atomically(path, stored)
         self.written_bytes += len(stored)
         return len(stored)
 
@@ -163,15 +161,6 @@ class BackupWriter:
 def chunk_path(chunks: Path, digest: bytes) -> Path:
     name = digest.hex()
     return chunks / name[:2] / name
-
-
-def write_durably(path: Path, content: bytes) -> None:
-    """Writes a file that only its owner can read. Syncs the file, but not its directory."""
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-    with open(descriptor, "wb") as file:
-        file.write(content)
-        file.flush()
-        os.fsync(file.fileno())
 
 
 class BackupReader:

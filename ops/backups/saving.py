@@ -2,31 +2,30 @@
 
 from __future__ import annotations
 
-import fcntl
 import json
 import os
 import secrets
 import struct
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import aclosing, contextmanager, suppress
+from contextlib import aclosing, contextmanager
 from functools import partial
 from pathlib import Path
-from typing import Any, BinaryIO, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import trio
 import xxhash
 
 from quorate.ops.backups.archive import CHUNKS, BackupWriter, Kind, count_entries
 from quorate.ops.backups.cuts import Cut, CutLost
-from quorate.ops.backups.retention import PART_SUFFIX, check_replaceable, next_backup_path, remove_old
+from quorate.ops.backups.retention import check_replaceable, next_backup_path, remove_old
 from quorate.ops.cli.common import administer
 from quorate.ops.cli.exits import UNAVAILABLE, Failure
 from quorate.primitives.wire.ids import SYSTEM_GROUP
 from quorate.router.client.client import Client
 from quorate.shards.engine.snapshots.backups import StateHead, decode_state_end, decode_state_head
+from quorate.shards.storage.store.atomic_files import replacing
 from quorate.shards.storage.store.directory_lock import AlreadyLocked, DirectoryLock, refuse_root_in
-from quorate.shards.storage.store.small_file import sync_directory
 
 CHUNK_BYTES: Final = 512 << 10
 """The usual size of a chunk of rows."""
@@ -70,7 +69,8 @@ async def save(
     """
     with _open_destination(target) as (path, chunks):
         check_replaceable(path, (await client.shard_map()).cluster_id.hex())
-        with _new_file(path) as file:
+        busy = Failure(f"another process saves a backup to {path}: wait for it, or choose another file")
+        with replacing(path, if_busy=busy) as file:
             writer = BackupWriter(file, chunks)
 
             async def add(kind: int, content: bytes) -> None:
@@ -126,48 +126,6 @@ def lock_directory(directory: Path) -> Iterator[None]:
         yield
     finally:
         lock.release()
-
-
-@contextmanager
-def _new_file(path: Path) -> Iterator[BinaryIO]:
-    """Yields a temporary file, which is synced and renamed to ``path`` at the end of the block. If the block
-    raises an error, the file is deleted."""
-    part = path.with_name(f".{path.name}{PART_SUFFIX}")
-    busy = Failure(f"another process saves a backup to {path}: wait for it, or choose another file")
-    # A file that exists is never written: another user may have put it there, to read the backup.
-    with (
-        suppress(FileNotFoundError),
-        open(os.open(part, os.O_RDWR | os.O_NOFOLLOW | os.O_NONBLOCK), "rb") as leftover,
-    ):
-        if not _try_lock(leftover, part):
-            raise busy
-        part.unlink()
-    with open(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
-        if not _try_lock(file, part):
-            raise busy
-        try:
-            yield file
-            file.flush()
-            os.fsync(file.fileno())
-            part.rename(path)
-        except BaseException:
-            with suppress(OSError):
-                part.unlink()
-            raise
-    sync_directory(path.parent)
-
-
-def _try_lock(file: BinaryIO, part: Path) -> bool:
-    """Tries to lock the open file ``part``, and returns whether this process may write it. Without the lock,
-    two writers could replace a good backup with a mixture of their data."""
-    try:
-        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return False
-    except OSError:
-        return True  # The file system has no locks.
-    # Checks that another writer has not renamed the file meanwhile.
-    return part.exists() and os.path.samestat(os.fstat(file.fileno()), part.stat())
 
 
 class BackupJob:

@@ -27,7 +27,7 @@ from quorate.router.wire.status import Backup
 from quorate.shards.logs import log
 from quorate.shards.replica.system.records import setting_record
 from quorate.shards.replica.system.state import Setting
-from quorate.shards.storage.store.small_file import sync_directory
+from quorate.shards.storage.store.atomic_files import sync_directory
 
 POLL_S: Final = 5.0
 """How often a node checks whether a backup is due."""

@@ -12,7 +12,6 @@ People edit this file by hand, so letter case, line ends and encodings do not ma
 from __future__ import annotations
 
 import fcntl
-import json
 import os
 import re
 from collections.abc import Iterator, Mapping
@@ -22,6 +21,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from quorate.ops.cli.exits import NOT_FOUND, Failure, UsageError
+from quorate.shards.storage.store.atomic_files import write_atomically
 
 VARIABLE: Final = "QUORATE_CONTEXT"
 _NAME_PATTERN: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
@@ -144,28 +144,15 @@ def edit_contexts() -> Iterator[Contexts]:
 
 
 def _save(path: Path, contexts: Contexts) -> None:
-    """Replaces the file atomically, so that no other process reads a partial file."""
-    lines = [_FILE_HEADER]
-    if contexts.current:
-        lines.append(f"current = {_to_toml_string(contexts.current)}\n")
-    for context in contexts.named.values():
-        lines.append(f"\n[contexts.{_to_toml_string(context.name)}]\n")
-        for key, name in _FIELD_BY_TOML_KEY.items():
-            if (value := getattr(context, name)) is not None:
-                lines.append(f"{key} = {_to_toml_string(value)}\n")
-    part = path.with_name(f".{path.name}.part")
-    part.unlink(missing_ok=True)  # A killed process may have left this file behind.
-    try:
-        with open(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_EXCL, _MODE), "w", encoding="utf-8") as file:
-            file.writelines(lines)
-            file.flush()
-            os.fsync(file.fileno())
-        part.replace(path)
-    finally:
-        part.unlink(missing_ok=True)
+    import tomli_w  # Every command reads this file, but few write it.
 
-
-def _to_toml_string(text: str) -> str:
-    """Returns ``text`` as a TOML string. That is the same as a JSON string, except that DEL must be
-    escaped."""
-    return json.dumps(text, ensure_ascii=False).replace("\x7f", "\\u007f")
+    named = {
+        context.name: {
+            key: value
+            for key, name in _FIELD_BY_TOML_KEY.items()
+            if (value := getattr(context, name)) is not None
+        }
+        for context in contexts.named.values()
+    }
+    table = {key: value for key, value in {"current": contexts.current, "contexts": named}.items() if value}
+    write_atomically(path, (_FILE_HEADER + tomli_w.dumps(table)).encode(), _MODE)

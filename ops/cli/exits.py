@@ -23,6 +23,7 @@ from quorate.primitives.errors import (
     TooLarge,
     Unavailable,
 )
+from quorate.primitives.exception_groups import leaf_errors
 from quorate.router.lines import ERROR, NOTICE, write_line
 from quorate.router.tokens import redact_passwords
 
@@ -109,14 +110,7 @@ _EXIT_CODES: Final[tuple[tuple[type[BaseException], int], ...]] = (
 def pick_main_error(error: BaseException) -> BaseException:
     """Returns the most important exception in an exception group. An invariant violation ranks first, and an
     interrupt second. Otherwise returns the first exception that is not a cancellation."""
-    leaves: list[BaseException] = []
-    pending: list[BaseException] = [error]
-    while pending:
-        exception = pending.pop(0)
-        if isinstance(exception, BaseExceptionGroup):
-            pending[:0] = exception.exceptions
-        else:
-            leaves.append(exception)
+    leaves = leaf_errors(error)
     for kind in (InvariantViolation, KeyboardInterrupt):
         for exception in leaves:
             if isinstance(exception, kind):

@@ -276,7 +276,7 @@ def sync_times(folder: Path) -> list[float]:
     max_file_bytes = min(_FILE_MAX, disk.f_bavail * disk.f_frsize // _SPACE_DIVISOR)
     if max_file_bytes < len(_RECORD):
         return durations_ms
-    sync = getattr(os, "fdatasync", os.fsync)
+    sync = getattr(os, "fdatasync", os.fsync)  # noqa: TID251  # It times the sync itself.
     try:
         with TemporaryFile(dir=folder, buffering=0) as file:
             end = time.monotonic() + _SYNC_TEST_S

@@ -24,7 +24,7 @@ from quorate.ops.nodes.hosts import parse_host
 from quorate.router.addresses import parse_ip_address
 from quorate.router.tls.pem import parse_certificates
 from quorate.router.tls.revoked import read_revoked, remove_crls
-from quorate.shards.storage.store.small_file import sync_directory
+from quorate.shards.storage.store.atomic_files import write_atomically
 
 CA: Final = "ca"
 """The base name of the CA's certificate and key files."""
@@ -142,7 +142,7 @@ def _revoke(directory: Path, name: str) -> int:
         builder = builder.add_revoked_certificate(revoked_entry)
     content += builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
     with trying_to(f"write to {directory}"):
-        _write_file(ca_path, content, 0o644, force=True)
+        write_atomically(ca_path, content, 0o644)
     _write_certificates_only(directory, content)
     return len(numbers)
 
@@ -268,9 +268,9 @@ def _write(
         if path.exists() and not force:
             raise Failure(f"{path} exists already; --force replaces it, or choose another --dir")
     with trying_to(f"write to {directory}"):
-        _write_file(key_path, encoded, 0o600, force=force)
-        _write_file(
-            certificate_path, certificate.public_bytes(serialization.Encoding.PEM), 0o644, force=force
+        write_atomically(key_path, encoded, 0o600, overwrites=force)
+        write_atomically(
+            certificate_path, certificate.public_bytes(serialization.Encoding.PEM), 0o644, overwrites=force
         )
     return IssuedCertificate(certificate_path, key_path, hosts, certificate.not_valid_after_utc)
 
@@ -280,22 +280,4 @@ def _write_certificates_only(directory: Path, content: bytes) -> None:
     lists are left out."""
     certificates = "".join(ssl.DER_cert_to_PEM_cert(one) for one in parse_certificates(content))
     with trying_to(f"write to {directory}"):
-        _write_file(directory / CERTIFICATES_ONLY, certificates.encode(), 0o644, force=True)
-
-
-def _write_file(path: Path, content: bytes, mode: int, *, force: bool) -> None:
-    """Writes a new file. With ``force``, replaces an existing file atomically, because a node may be reading
-    it."""
-    target = path.with_name(f"{path.name}.{os.getpid()}.new") if force else path
-    descriptor = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
-    try:
-        with open(descriptor, "wb") as file:
-            file.write(content)
-            file.flush()
-            os.fsync(descriptor)
-        if force:
-            target.replace(path)
-    except BaseException:
-        target.unlink()
-        raise
-    sync_directory(path.parent)
+        write_atomically(directory / CERTIFICATES_ONLY, certificates.encode(), 0o644)

@@ -14,7 +14,6 @@ import signal
 import socket
 import stat
 import sys
-import tempfile
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, suppress
 from pathlib import Path
@@ -42,6 +41,7 @@ from quorate.shards.frontends.grpc.port import Port
 from quorate.shards.logs import log
 from quorate.shards.runtime.process.garbage import collect_garbage
 from quorate.shards.runtime.process.tuning import raise_descriptor_limit
+from quorate.shards.storage.store.atomic_files import write_atomically
 
 CONNECTIONS_MAX: Final = 2000
 SECRET_VARIABLE: Final = "QUORATE_PROXY_SECRET"
@@ -66,23 +66,14 @@ def find_secret(file: str | None) -> bytes:
     path = Path(file)
     try:
         if not path.exists():
-            _create_secret_file(path)
+            with suppress(FileExistsError):  # Another proxy was faster.
+                write_atomically(path, f"{secrets.token_urlsafe(32)}\n".encode(), overwrites=False)
         if path.stat().st_mode & (stat.S_IROTH | stat.S_IWOTH) and path.is_file():
             notice(f"other users have access to the secret: run `chmod 600 {file}`")
         with path.open(encoding="latin-1") as secret_file:
             return _validate_secret(secret_file.read(2 * SECRET_CHARS_MAX), file)
     except OSError as error:
         raise Failure(f"cannot use the secret file {file}: {format_os_error(error)}") from None
-
-
-def _create_secret_file(path: Path) -> None:
-    """Creates a file with a new random secret. The file appears atomically and with private permissions,
-    since a program may be waiting for it."""
-    with tempfile.NamedTemporaryFile("wb", buffering=0, dir=path.parent) as draft:
-        draft.write(f"{secrets.token_urlsafe(32)}\n".encode())
-        os.fsync(draft.fileno())
-        with suppress(FileExistsError):  # Another proxy was faster.
-            os.link(draft.name, path)
 
 
 def _validate_secret(text: str, source: str) -> bytes:

@@ -7,7 +7,6 @@ administrator with that token, and then removes the file.
 
 from __future__ import annotations
 
-import os
 import time
 from pathlib import Path
 from typing import Final
@@ -22,6 +21,7 @@ from quorate.shards.logs import log
 from quorate.shards.replica.system.access import ADMIN_ROLE, Token
 from quorate.shards.replica.system.records import token_record, user_record
 from quorate.shards.runtime.process.cluster_access import ClusterAccess
+from quorate.shards.storage.store.atomic_files import write_atomically
 
 FILE: Final = "new-administrator"
 USER: Final = "recovery"
@@ -32,10 +32,7 @@ POLL_S: Final = 1.0
 
 def write_token_file(directory: Path, token: Token) -> None:
     """Writes a token into a node's data directory, readable only by the node's user. Raises OSError."""
-    partial_file = directory / f"{FILE}.part"
-    with open(os.open(partial_file, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
-        file.write(pack(list(token)))
-    partial_file.replace(directory / FILE)
+    write_atomically(directory / FILE, pack(list(token)))
 
 
 def wait_until_taken(directory: Path) -> bool:

@@ -15,6 +15,7 @@ import pytest
 
 import quorate
 from quorate.ops.backups import saving
+from quorate.shards.storage.store.atomic_files import PART_SUFFIX, replacing
 from quorate.shards.storage.store.directory import DirectoryRefused, StoreDirectory, lock_directory
 from tests.helpers.devprocess import COMMAND, environment, free_port
 from tests.helpers.devprocess import quorate as command
@@ -103,7 +104,7 @@ def test_root_serves_and_saves_as_the_owner_of_the_directory(
 
 
 def save_file(data: Path) -> None:
-    with saving._open_destination(data / "backup") as (path, _), saving._new_file(path) as file:
+    with saving._open_destination(data / "backup") as (path, _), replacing(path) as file:
         file.write(b"backup")
 
 
@@ -123,7 +124,7 @@ def test_root_writes_nothing_in_the_directory_of_another_user(tmp_path: Path, wr
 
 
 @pytest.mark.parametrize("link", [Path.symlink_to, Path.hardlink_to])
-@pytest.mark.parametrize("name", ["backup", f".backup{saving.PART_SUFFIX}"])
+@pytest.mark.parametrize("name", ["backup", f".backup{PART_SUFFIX}"])
 def test_a_backup_file_is_written_through_no_link_of_another_user(
     tmp_path: Path, name: str, link: Callable[[Path, Path], None]
 ) -> None:

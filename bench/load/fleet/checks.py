@@ -22,8 +22,8 @@ import trio
 from quorate.bench.harness.arguments import show
 from quorate.bench.harness.launcher import last_words, temporary_directory
 from quorate.bench.harness.launcher_async import running
-from quorate.bench.harness.program import first_leaf_error
 from quorate.bench.load.runs.recording import LoadFailed, tune_process
+from quorate.primitives.exception_groups import first_leaf_error
 
 SESSION_SECONDS: Final = 10
 """The session timeout of every holder: the default of Quorate's client."""

@@ -23,7 +23,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from quorate.bench.harness.arguments import say, show
-from quorate.bench.harness.program import EXIT_INTERRUPTED, first_leaf_error, leaf_errors
+from quorate.bench.harness.program import EXIT_INTERRUPTED
 from quorate.bench.load.runs.histograms import INTERVAL_DIGITS, histogram_of, latency_fields
 from quorate.bench.load.runs.options import (
     DEFAULTS,
@@ -36,6 +36,7 @@ from quorate.bench.load.runs.options import (
 from quorate.bench.load.runs.progress import SAMPLE_MAX, Tick
 from quorate.bench.load.runs.results import Calls, Interval, Load, Shape
 from quorate.bench.load.runs.workloads import WORKLOADS, check_clients
+from quorate.primitives.exception_groups import first_leaf_error, leaf_errors
 
 OPERATIONS_MAX: Final = 4_000_000
 """A measurement ends after this many calls, even if time is left."""

@@ -9,6 +9,8 @@ from typing import Annotated, Any, Final
 import msgspec
 from msgspec import structs
 
+from quorate.shards.storage.store.atomic_files import PUBLIC, write_atomically
+
 VERSION: Final = 1
 """The version of the file format. Files of other versions are rejected."""
 
@@ -256,18 +258,9 @@ def save_atomically(path: Path, data: bytes) -> None:
         if target.exists() and not (target.is_file() and os.access(target.parent, os.W_OK)):
             target.write_bytes(data)
         else:
-            _replace_file(target, data)
+            write_atomically(target, data, PUBLIC)
     except OSError as error:
         raise OSError(error.errno, error.strerror, str(path)) from error
-
-
-def _replace_file(file: Path, data: bytes) -> None:
-    temporary = file.with_name(file.name + ".new")
-    try:
-        temporary.write_bytes(data)
-        temporary.replace(file)
-    finally:
-        temporary.unlink(missing_ok=True)
 
 
 def read_run(path: Path) -> Run:

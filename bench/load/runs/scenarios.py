@@ -14,7 +14,6 @@ from urllib.request import urlopen
 import anyio
 import trio
 
-from quorate.bench.harness.program import first_leaf_error
 from quorate.bench.load.fleet.clients import connected
 from quorate.bench.load.fleet.files import check_servers
 from quorate.bench.load.runs import fanout, recovery
@@ -24,6 +23,7 @@ from quorate.bench.load.runs.results import Load
 from quorate.bench.load.targets.connections import REACH_SECONDS, Dialer, connect_node
 from quorate.bench.load.targets.preparation import Preparation
 from quorate.primitives.errors import QuorateError
+from quorate.primitives.exception_groups import first_leaf_error
 from quorate.primitives.types.election.handle import Election
 from quorate.primitives.types.map.handle import Map
 from quorate.router.addresses import parse_url

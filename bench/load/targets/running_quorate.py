@@ -9,7 +9,6 @@ from urllib.parse import urlsplit
 import trio
 
 from quorate.bench.harness.launcher import describe_version
-from quorate.bench.harness.program import first_leaf_error
 from quorate.bench.load.runs import loader
 from quorate.bench.load.runs.quorate_subject import QUORATE
 from quorate.bench.load.runs.workloads import WORKLOADS
@@ -17,6 +16,7 @@ from quorate.bench.load.targets.connections import REACH_SECONDS, connect_node, 
 from quorate.bench.load.targets.names import new_prefix
 from quorate.bench.load.targets.running import RunningCluster
 from quorate.primitives.errors import PermissionDenied, QuorateError
+from quorate.primitives.exception_groups import first_leaf_error
 from quorate.primitives.handles.handle import Handle
 from quorate.router.addresses import ADDRESSES_MAX, parse_url
 from quorate.router.client.client import Client, connect

@@ -17,6 +17,7 @@ from quorate.bench.verify.processes.pictures import colour, gaps_of, render_epis
 from quorate.bench.verify.processes.recorder import ALL, GAP_SECONDS, WORKLOAD_GAP_SECONDS
 from quorate.bench.verify.processes.runner import InjectedFault, Outcome
 from quorate.primitives.version import VERSION
+from quorate.shards.storage.store.atomic_files import PUBLIC, write_atomically
 
 GAPS_SHOWN: Final = 20
 
@@ -47,9 +48,7 @@ class Run:
 def write_report(run: Run, directory: Path) -> None:
     """Writes the report. It replaces the previous report atomically, so that no reader sees a partial
     file."""
-    unfinished = directory / "report.html.new"
-    unfinished.write_text(page(run), encoding="utf-8")
-    unfinished.replace(directory / "report.html")
+    write_atomically(directory / "report.html", page(run).encode(), PUBLIC)
 
 
 def page(run: Run) -> str:

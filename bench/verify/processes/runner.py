@@ -35,10 +35,11 @@ import trio
 from quorate.bench.harness.arguments import make_list_parser, show
 from quorate.bench.harness.launcher import bench_command
 from quorate.bench.harness.launcher_async import lines, running
-from quorate.bench.harness.program import EXPECTED_ERRORS, leaf_errors
+from quorate.bench.harness.program import EXPECTED_ERRORS
 from quorate.bench.verify.processes.client import RUNNABLE
 from quorate.bench.verify.processes.judging import judge
 from quorate.bench.verify.processes.nodes import ClusterFailed
+from quorate.primitives.exception_groups import leaf_errors
 
 STOP_SECONDS: Final = 200.0
 """The time allowed for the workloads to stop and check their results. The clients also have their own timeout

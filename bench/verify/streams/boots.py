@@ -22,6 +22,7 @@ from quorate.bench.verify.streams.schedule import TrioHeap
 from quorate.bench.verify.world.clock import Clock
 from quorate.bench.verify.world.disk import Disk, SimBatch, SimStore, SimSyncer
 from quorate.primitives.errors import InvariantViolation
+from quorate.primitives.exception_groups import leaf_errors
 from quorate.primitives.wire.ids import NodeId
 from quorate.router.wire.status import ResourceUse
 from quorate.shards.node.node import RunningNode, run_node
@@ -263,9 +264,7 @@ class Boot:
 
 def _is_death(error: BaseException) -> bool:
     """Whether ``error`` is merely a result of killing the process."""
-    if isinstance(error, BaseExceptionGroup):
-        return all(_is_death(part) for part in error.exceptions)
-    return isinstance(error, ProcessDead | trio.Cancelled)
+    return all(isinstance(leaf, ProcessDead | trio.Cancelled) for leaf in leaf_errors(error))
 
 
 def config_of(

@@ -11,6 +11,7 @@ from typing import Final, TypeVar
 import trio
 
 from quorate.bench.verify.workloads.runtime import TimeLimit
+from quorate.primitives.exception_groups import first_leaf_error
 
 T = TypeVar("T")
 
@@ -44,4 +45,4 @@ class TrioRuntime:
                     nursery.start_soon(call)
         # Workloads expect plain exceptions, not groups, as in the ``world`` simulator.
         except ExceptionGroup as group:
-            raise group.exceptions[0] from None
+            raise first_leaf_error(group) from None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from quorate.primitives.exception_groups import leaf_errors
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.frontends.grpc.wire.status import Status
 
@@ -40,9 +41,9 @@ class Failure(Exception):
 def failure_in(error: Exception) -> Failure | None:
     """Extracts the ``Failure`` from an exception that a method has raised, looking inside exception groups.
     Returns None for any other kind of error."""
-    if isinstance(error, ExceptionGroup):
-        failures = [failure_in(one) for one in error.exceptions]
-        return failures[0] if all(failures) else None
-    if isinstance(error, Malformed):
-        return Failure(Status.INTERNAL, f"grpc: error unmarshalling request: {error}")
-    return error if isinstance(error, Failure) else None
+    first, *others = leaf_errors(error)
+    if not all(isinstance(other, Failure | Malformed) for other in others):
+        return None
+    if isinstance(first, Malformed):
+        return Failure(Status.INTERNAL, f"grpc: error unmarshalling request: {first}")
+    return first if isinstance(first, Failure) else None

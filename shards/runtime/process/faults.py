@@ -17,6 +17,7 @@ from typing import Final, Self
 import trio
 
 from quorate.primitives.backoff import RetryDelays
+from quorate.primitives.exception_groups import leaf_errors
 from quorate.shards.logs import log
 from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
 from quorate.shards.runtime.process.config import NodeFailed, StartError
@@ -79,7 +80,7 @@ class ErrorBoundary:
         faults.note(
             self._description,
             fault,
-            is_misuse=self._misuse is not None and _are_all_of_type(fault, self._misuse),
+            is_misuse=all(isinstance(leaf, self._misuse or ()) for leaf in leaf_errors(fault)),
         )
         if self._cleanup is not None:
             self._cleanup()
@@ -90,12 +91,6 @@ class ErrorBoundary:
 
 def _is_recoverable(error: BaseException) -> bool:
     return not isinstance(error, BaseExceptionGroup) and not is_fatal(error)
-
-
-def _are_all_of_type(error: BaseException, kind: type[Exception]) -> bool:
-    if isinstance(error, BaseExceptionGroup):
-        return all(_are_all_of_type(inner_error, kind) for inner_error in error.exceptions)
-    return isinstance(error, kind)
 
 
 async def keep_running(description: str, job: Callable[..., Awaitable[object]], *arguments: object) -> None:

@@ -8,6 +8,7 @@
 - ``store_writer.py``: writes the engine's batches in order, and tracks what waits for each sync
 - ``syncer.py``: the thread that makes writes durable
 - ``directory.py``, ``directory_lock.py``, ``own_files.py``, ``small_file.py``: the data directory
+- ``atomic_files.py``: replaces a file durably, also for commands
 - ``paths.py``: tells a missing file from one that cannot be read
 - ``log_times.py``, ``notes_file.py``: save each group's log time across restarts
 - ``recovery.py``, ``wal.py``, ``loading.py``: checks of the write-ahead log and the replicas at the start

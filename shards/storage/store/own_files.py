@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
+from quorate.shards.storage.store.atomic_files import part_of
 from quorate.shards.storage.store.small_file import NEW_SUFFIX
 from quorate.shards.storage.store.space import BALLAST_FILE as RESERVE
 
@@ -29,4 +30,4 @@ _OWN_FILES: Final = (*STORE_FILES, "unfinished", "view", "lock", RESERVE)
 def is_own_file(path: Path) -> bool:
     """Whether ``path`` is one of the files or subdirectories that a node itself creates in its data
     directory, judged by its name."""
-    return path.name.removesuffix(NEW_SUFFIX) in _OWN_FILES
+    return any(path.name in (own, own + NEW_SUFFIX, part_of(Path(own)).name) for own in _OWN_FILES)

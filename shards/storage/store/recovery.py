@@ -16,9 +16,9 @@ from pathlib import Path
 from typing import Final
 
 from quorate.shards.replica.interfaces.store import StoreDamaged, StoreFailed
+from quorate.shards.storage.store.atomic_files import sync_directory
 from quorate.shards.storage.store.directory import StoreDirectory
 from quorate.shards.storage.store.paths import exists_or_raise
-from quorate.shards.storage.store.small_file import sync_directory
 from quorate.shards.storage.store.wal import check_wal, wal_files
 
 TORN_SUFFIX: Final = ".torn"

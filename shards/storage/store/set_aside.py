@@ -13,9 +13,10 @@ import shutil
 from pathlib import Path
 
 from quorate.shards.replica.system.hosts import NAME_TAKEN
+from quorate.shards.storage.store.atomic_files import sync_directory
 from quorate.shards.storage.store.directory import lock_directory
 from quorate.shards.storage.store.own_files import SET_ASIDE_PREFIX, STORE_FILES, is_own_file
-from quorate.shards.storage.store.small_file import NEW_SUFFIX, sync_directory, write_small_file
+from quorate.shards.storage.store.small_file import NEW_SUFFIX, write_small_file
 
 
 def delete_store(data: Path, *, for_new_node: bool) -> Path | None:

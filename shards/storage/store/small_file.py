@@ -7,14 +7,14 @@ it, and a flipped bit is detected.
 from __future__ import annotations
 
 import json
-import os
 from pathlib import Path
 from typing import Any, Final
 
 from quorate.shards.replica.messages.checksum import crc32c
+from quorate.shards.storage.store.atomic_files import write_atomically
 
 NEW_SUFFIX: Final = ".new"
-"""Suffix of a file that is being written. After a crash it can be ignored."""
+"""Suffix of an unfinished folder, or of a file that an older release was writing. It can be ignored."""
 
 
 class SmallFileDamaged(Exception):
@@ -27,27 +27,7 @@ def write_small_file(path: Path, fields: dict[str, Any]) -> None:
     Raises ``OSError``; the file then has either its old content or ``fields``.
     """
     line = json.dumps(fields, sort_keys=True).encode()
-    content = line + b"\n%08x\n" % crc32c(line)
-    new_path = path.with_name(path.name + NEW_SUFFIX)
-    descriptor = os.open(new_path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-    try:
-        written = 0
-        while written < len(content):
-            written += os.write(descriptor, content[written:])
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
-    new_path.rename(path)
-    sync_directory(path.parent)
-
-
-def sync_directory(path: Path) -> None:
-    """Makes a directory's list of files durable. Raises ``OSError``."""
-    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
+    write_atomically(path, line + b"\n%08x\n" % crc32c(line))
 
 
 def read_small_file(path: Path) -> dict[str, Any] | None:

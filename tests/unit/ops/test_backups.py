@@ -482,16 +482,6 @@ def test_a_new_backup_does_not_rely_on_a_damaged_chunk(tmp_path: Path) -> None:
     assert restoring.verify(tmp_path / "2.backup").entries == 4
 
 
-def test_a_second_save_to_a_file_does_not_disturb_the_first(backup: Path) -> None:
-    with saving._new_file(backup) as file:
-        file.write(b"first")
-        file.flush()
-        with pytest.raises(Failure, match="another process saves"), saving._new_file(backup):
-            pass
-        assert restoring.verify(backup).entries == 4
-    assert backup.read_bytes() == b"first"
-
-
 @pytest.mark.parametrize("left", ["store", "rocks", "admission"])
 def test_a_restore_refuses_a_directory_with_data_of_a_further_process(
     backup: Path, tmp_path: Path, left: str

@@ -12,7 +12,6 @@ pins its revision, until ten seconds after the read ends.
 from __future__ import annotations
 
 import json
-import os
 from collections import deque
 from collections.abc import Callable
 from hashlib import sha256
@@ -28,6 +27,7 @@ from quorate.shards.frontends.etcd.space import FIRST_REVISION, KeySpace
 from quorate.shards.frontends.grpc.calls import Failure
 from quorate.shards.logs import log
 from quorate.shards.runtime.process.config import EtcdSettings
+from quorate.shards.storage.store.atomic_files import write_atomically
 
 COUNT_INTERVAL_S: Final = 2.0
 """The seconds between checks when compacting by the number of revisions."""
@@ -101,19 +101,13 @@ class AgePolicy:
 
     async def _save(self, text: str) -> None:
         try:
-            await trio.to_thread.run_sync(self._write, text)
+            await trio.to_thread.run_sync(write_atomically, self._file, text.encode())
         except OSError as error:
             if not self._is_failing:
                 log.warning(f"{self._file} cannot be written ({error}), so a restart delays compaction")
             self._is_failing = True
         else:
             self._is_failing = False
-
-    def _write(self, text: str) -> None:
-        temporary = self._file.with_name(f"{self._file.name}.new")
-        with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w") as file:
-            file.write(text)
-        temporary.replace(self._file)
 
 
 Policy = CountPolicy | AgePolicy

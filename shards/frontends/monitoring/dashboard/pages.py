@@ -15,6 +15,7 @@ from starlette.responses import Response, StreamingResponse
 from starlette.routing import Route
 
 from quorate.primitives.errors import OutcomeUnknown, ProtocolError, QuorateError, TooLarge
+from quorate.primitives.exception_groups import first_leaf_error
 from quorate.router.client.admin import retry_refused
 from quorate.router.client.client import Client
 from quorate.shards.engine.access.audit import Caller
@@ -192,9 +193,7 @@ async def _ask_once(ask: Ask, arguments: dict[str, Any]) -> Any:
     try:
         return await ask(arguments)
     except* (WrongQuestion, QuorateError) as errors:
-        error: Exception = errors
-    while isinstance(error, ExceptionGroup):
-        error = error.exceptions[0]
+        error = first_leaf_error(errors)
     raise error
 
 

@@ -18,14 +18,10 @@ from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.levels import LEVEL, LEVEL_MIN
 from quorate.shards.replica.interfaces.store import StoreDamaged
 from quorate.shards.replica.messages.checksum import crc32c
+from quorate.shards.storage.store.atomic_files import sync_directory
 from quorate.shards.storage.store.directory import FORMAT_VERSION, DirectoryRefused, InUse, StoreDirectory
 from quorate.shards.storage.store.rocks import RocksStore
-from quorate.shards.storage.store.small_file import (
-    SmallFileDamaged,
-    read_small_file,
-    sync_directory,
-    write_small_file,
-)
+from quorate.shards.storage.store.small_file import SmallFileDamaged, read_small_file, write_small_file
 
 HOLDER = """
 import sys
