@@ -7,10 +7,9 @@ from itertools import islice
 from typing import Final
 
 from quorate.primitives.host.clients.deduplication import DeduplicationTable, Target
-from quorate.primitives.host.clients.sessions import SessionTable
 from quorate.primitives.host.context import HOLDER, HostContext
 from quorate.primitives.host.partitions.catalog import decode_listing_row, is_listed
-from quorate.primitives.host.partitions.instances import Instance, Instances
+from quorate.primitives.host.partitions.instances import Instance
 from quorate.primitives.host.rows.layout import (
     ATTENDED,
     GROUP_NAMES,
@@ -19,7 +18,6 @@ from quorate.primitives.host.rows.layout import (
     decode_target,
     prefix_end,
 )
-from quorate.primitives.host.rows.tables import Tables
 from quorate.primitives.host.slots import Slots
 from quorate.primitives.host.timers import is_user_timer
 from quorate.primitives.host.user_machines.digest_rows import is_deleted_or_stopped
@@ -35,14 +33,12 @@ class Inspection:
 
     __slots__ = ("_context", "_instances", "_sessions", "_slots", "_tables")
 
-    def __init__(
-        self, tables: Tables, sessions: SessionTable, instances: Instances, context: HostContext, slots: Slots
-    ) -> None:
-        self._slots: Final = slots
+    def __init__(self, context: HostContext) -> None:
+        self._slots: Final = context.slots
         self._context: Final = context
-        self._tables: Final = tables
-        self._sessions: Final = sessions
-        self._instances: Final = instances
+        self._tables: Final = context.tables
+        self._sessions: Final = context.sessions
+        self._instances: Final = context.instances
 
     def sessions_of(self, session_id: bytes) -> list[int]:
         """Returns the session numbers under which this group knows the live session ``session_id``. There can

@@ -20,13 +20,10 @@ from typing import Final
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.clients.deduplication import DeduplicationTable
-from quorate.primitives.host.clients.sessions import SessionTable
 from quorate.primitives.host.context import WAITER
 from quorate.primitives.host.execution import Execution
-from quorate.primitives.host.partitions.instances import Instances
 from quorate.primitives.host.rows.layout import HostTable, prefix_end
-from quorate.primitives.host.rows.tables import BufferedTable, Tables
-from quorate.primitives.host.slots import Slots
+from quorate.primitives.host.rows.tables import BufferedTable
 from quorate.primitives.wire.records import ANSWER_HEADER, U64, Unsent, encode_answer
 
 _KEY: Final = struct.Struct(">QQ")
@@ -43,14 +40,13 @@ class UnsentMarks:
 
     __slots__ = ("_execution", "_instances", "_sessions", "_slots", "_tables")
 
-    def __init__(
-        self, execution: Execution, sessions: SessionTable, instances: Instances, tables: Tables, slots: Slots
-    ) -> None:
+    def __init__(self, execution: Execution) -> None:
+        context = execution.context
         self._execution: Final = execution
-        self._sessions: Final = sessions
-        self._instances: Final = instances
-        self._tables: Final = tables
-        self._slots: Final = slots
+        self._sessions: Final = context.sessions
+        self._instances: Final = context.instances
+        self._tables: Final = context.tables
+        self._slots: Final = context.slots
 
     def _table(self, slot: int) -> BufferedTable:
         return self._instances.slot_table(slot, HostTable.UNSENT)

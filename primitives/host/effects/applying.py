@@ -20,10 +20,9 @@ from quorate.primitives.host.effects.records import (
     next_stamp,
 )
 from quorate.primitives.host.execution import Execution
-from quorate.primitives.host.partitions.instances import Instance, Instances
+from quorate.primitives.host.partitions.instances import Instance
 from quorate.primitives.host.rows.layout import HostTimer, decode_target
-from quorate.primitives.host.rows.tables import HOST_WRITES_PER_ROW, Tables
-from quorate.primitives.host.slots import Slots
+from quorate.primitives.host.rows.tables import HOST_WRITES_PER_ROW
 from quorate.primitives.host.user_machines.digest_rows import NEW_DIGEST_ROW
 from quorate.primitives.host.user_machines.failing import Failing
 from quorate.primitives.replicated.machine import Result
@@ -41,21 +40,13 @@ class EffectsApplier:
 
     __slots__ = ("_context", "_due", "_execution", "_failing", "_instances", "_owned_epochs", "_tables")
 
-    def __init__(
-        self,
-        execution: Execution,
-        tables: Tables,
-        instances: Instances,
-        slots: Slots,
-        *,
-        due: DueCalls,
-        failing: Failing,
-    ) -> None:
+    def __init__(self, execution: Execution, due: DueCalls, failing: Failing) -> None:
+        context = execution.context
         self._execution: Final = execution
-        self._context: Final = execution.context
-        self._tables: Final = tables
-        self._instances: Final = instances
-        self._owned_epochs: Final = slots.epochs
+        self._context: Final = context
+        self._tables: Final = context.tables
+        self._instances: Final = context.instances
+        self._owned_epochs: Final = context.slots.epochs
         self._due: Final = due
         self._failing: Final = failing
 

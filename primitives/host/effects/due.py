@@ -15,9 +15,8 @@ from typing import Final
 from quorate.primitives.host.clients.deduplication import Target
 from quorate.primitives.host.context import HostContext
 from quorate.primitives.host.effects.records import BOOKKEEPING_TABLE, DUE_KEYS, KEYS_END, PART_KEYS
-from quorate.primitives.host.partitions.instances import Instance, Instances
+from quorate.primitives.host.partitions.instances import Instance
 from quorate.primitives.host.rows.layout import TARGET_TIMER, HostTimer, decode_target
-from quorate.primitives.host.rows.tables import Tables
 from quorate.primitives.host.user_machines.digest_rows import is_deleted_or_stopped
 from quorate.primitives.wire.records import U32
 
@@ -36,10 +35,10 @@ class DueCalls:
 
     __slots__ = ("_context", "_instances", "_tables", "machines")
 
-    def __init__(self, context: HostContext, tables: Tables, instances: Instances) -> None:
+    def __init__(self, context: HostContext) -> None:
         self._context: Final = context
-        self._tables: Final = tables
-        self._instances: Final = instances
+        self._tables: Final = context.tables
+        self._instances: Final = context.instances
         self.machines: Final[dict[Target, None]] = {}
         """The state machines that may have due calls. Not replicated."""
 

@@ -22,11 +22,10 @@ from typing import Final
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.clients.deduplication import Target
-from quorate.primitives.host.clients.sessions import SessionTable
 from quorate.primitives.host.context import HostContext
 from quorate.primitives.host.execution import Execution
 from quorate.primitives.host.partitions.deleting import Deleting
-from quorate.primitives.host.partitions.instances import Instance, Instances
+from quorate.primitives.host.partitions.instances import Instance
 from quorate.primitives.host.rows.layout import (
     ATTENDED,
     HOST_TARGET,
@@ -35,7 +34,6 @@ from quorate.primitives.host.rows.layout import (
     Mark,
     decode_target,
 )
-from quorate.primitives.host.rows.tables import Tables
 from quorate.primitives.host.two_phase.reservations import Reservations
 from quorate.primitives.replicated.machine import OK, Result
 from quorate.primitives.wire.records import LETS_GO, U64, SessionOp, encode_answer
@@ -54,21 +52,13 @@ class PartitionDrainer:
 
     __slots__ = ("_deleting", "_execution", "_instances", "_reservations", "_sessions", "_tables")
 
-    def __init__(
-        self,
-        execution: Execution,
-        sessions: SessionTable,
-        instances: Instances,
-        tables: Tables,
-        deleting: Deleting,
-        *,
-        reservations: Reservations,
-    ) -> None:
+    def __init__(self, execution: Execution, deleting: Deleting, reservations: Reservations) -> None:
+        context = execution.context
         self._reservations: Final = reservations
         self._execution: Final = execution
-        self._sessions: Final = sessions
-        self._instances: Final = instances
-        self._tables: Final = tables
+        self._sessions: Final = context.sessions
+        self._instances: Final = context.instances
+        self._tables: Final = context.tables
         self._deleting: Final = deleting
 
     def apply_holder_op(self, op: int, key: Target, session: int, sequence: int) -> tuple[int, bytes]:

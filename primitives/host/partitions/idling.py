@@ -17,7 +17,7 @@ from typing import Final
 
 from quorate.primitives.host.execution import Execution
 from quorate.primitives.host.partitions.catalog import CatalogMachine, decode_listing_row
-from quorate.primitives.host.partitions.instances import Instance, Instances
+from quorate.primitives.host.partitions.instances import Instance
 from quorate.primitives.host.rows.layout import (
     HOST_TARGET,
     TARGET,
@@ -27,8 +27,6 @@ from quorate.primitives.host.rows.layout import (
     decode_target,
     drop_payload,
 )
-from quorate.primitives.host.rows.tables import Tables
-from quorate.primitives.host.slots import Slots
 from quorate.primitives.wire.ids import CATALOG_ID
 
 NAMES_PER_SLICE: Final = 200
@@ -43,11 +41,12 @@ class IdleRemover:
 
     __slots__ = ("_execution", "_instances", "_slots", "_tables")
 
-    def __init__(self, execution: Execution, instances: Instances, tables: Tables, slots: Slots) -> None:
+    def __init__(self, execution: Execution) -> None:
+        context = execution.context
         self._execution: Final = execution
-        self._instances: Final = instances
-        self._tables: Final = tables
-        self._slots: Final = slots
+        self._instances: Final = context.instances
+        self._tables: Final = context.tables
+        self._slots: Final = context.slots
 
     def on_timer(self, payload: bytes) -> None:
         """Handles a due timer: checks whether a primitive is idle and marks it, or removes a primitive that

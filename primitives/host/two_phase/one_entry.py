@@ -16,9 +16,8 @@ from quorate.primitives.errors import Code
 from quorate.primitives.host.clients.sessions import Session
 from quorate.primitives.host.context import HostContext
 from quorate.primitives.host.execution import Execution
-from quorate.primitives.host.partitions.history import Emitted, Histories
-from quorate.primitives.host.partitions.instances import Instance, Instances
-from quorate.primitives.host.slots import Slots
+from quorate.primitives.host.partitions.history import Emitted
+from quorate.primitives.host.partitions.instances import Instance
 from quorate.primitives.host.timers import Timers
 from quorate.primitives.host.transactions import Share, Transactions, Usage, decode_shares
 from quorate.primitives.host.two_phase.reservations import Reservations
@@ -40,20 +39,12 @@ class OneEntryCommits:
 
     __slots__ = ("_epochs", "_execution", "_histories", "_instances", "_reservations", "_transactions")
 
-    def __init__(
-        self,
-        execution: Execution,
-        instances: Instances,
-        histories: Histories,
-        *,
-        slots: Slots,
-        transactions: Transactions,
-        reservations: Reservations,
-    ) -> None:
+    def __init__(self, execution: Execution, transactions: Transactions, reservations: Reservations) -> None:
+        context = execution.context
         self._execution: Final = execution
-        self._instances: Final = instances
-        self._histories: Final = histories
-        self._epochs: Final = slots.epochs
+        self._instances: Final = context.instances
+        self._histories: Final = context.histories
+        self._epochs: Final = context.slots.epochs
         self._transactions: Final = transactions
         self._reservations: Final = reservations
 

@@ -17,16 +17,15 @@ These rows, timers and records are replicated, so all replicas must treat them a
 from __future__ import annotations
 
 import struct
-from collections.abc import Mapping
 from typing import Any, Final
 
 from xxhash import xxh3_64_digest
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.context import HostContext
-from quorate.primitives.host.partitions.instances import Instance, Instances
+from quorate.primitives.host.partitions.instances import Instance
 from quorate.primitives.host.rows.layout import HOST_TARGET, TARGET, HostTimer
-from quorate.primitives.host.rows.tables import BufferedTable, Tables
+from quorate.primitives.host.rows.tables import BufferedTable
 from quorate.primitives.host.user_machines.reports import MachineReports, StoppedMachine
 from quorate.primitives.wire.codec import pack, unpack
 from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
@@ -77,18 +76,11 @@ class DigestRows:
 
     __slots__ = ("_context", "_instances", "_owned_slots", "_reports", "_tables", "due_records")
 
-    def __init__(
-        self,
-        context: HostContext,
-        tables: Tables,
-        instances: Instances,
-        owned: Mapping[int, int],
-        reports: MachineReports,
-    ) -> None:
+    def __init__(self, context: HostContext, reports: MachineReports) -> None:
         self._context: Final = context
-        self._tables: Final = tables
-        self._instances: Final = instances
-        self._owned_slots: Final = owned
+        self._tables: Final = context.tables
+        self._instances: Final = context.instances
+        self._owned_slots: Final = context.slots.epochs
         self._reports: Final = reports
         self.due_records: Final[list[Compare]] = []
         """The COMPARE records that this replica logs if it is the leader. In each, the node name of the last

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from quorate.primitives.host.clients.deduplication import Target
+from quorate.primitives.host.context import HostContext
 from quorate.primitives.host.partitions.catalog import IDS
-from quorate.primitives.host.partitions.instances import Instance, Instances
+from quorate.primitives.host.partitions.instances import Instance
 from quorate.primitives.wire.ids import CATALOG_ID
 from quorate.primitives.wire.records import U64
 
@@ -49,9 +49,9 @@ class MachineReports:
         "warnings",
     )
 
-    def __init__(self, instances: Instances, owned: Mapping[int, int]) -> None:
-        self._instances: Final = instances
-        self._owned_slots: Final = owned
+    def __init__(self, context: HostContext) -> None:
+        self._instances: Final = context.instances
+        self._owned_slots: Final = context.slots.epochs
         self._logged_ms: Final[dict[str, int]] = {}
         self.stopped: Final[dict[Target, StoppedMachine]] = {}
         """The stopped state machines that this replica has noticed since it was opened, by partition."""
