@@ -12,9 +12,9 @@ import argparse
 import os
 import time
 from collections.abc import Iterator, Sequence
-from pathlib import Path
 from typing import Final
 
+import psutil
 import trio
 
 from quorate.bench.harness.arguments import count, counts, make_list_parser, option, show
@@ -30,7 +30,8 @@ _ROW_FORMAT: Final = "{:>6}  {:15}  {:>10}  {:>8}  {:>10}  {:>7}"
 
 def anonymous_mib(pid: int) -> int:
     """The anonymous resident memory of a process."""
-    return int(Path(f"/proc/{pid}/status").read_text().partition("RssAnon:")[2].split()[0]) >> 10
+    memory = psutil.Process(pid).memory_info()
+    return (memory.rss - memory.shared) >> 20
 
 
 async def _use_names(client: Client, kind: str, numbers: Iterator[int]) -> None:

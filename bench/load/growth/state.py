@@ -126,6 +126,6 @@ def size_mb(path: Path) -> float:
 
 
 def peak_mb(pid: int) -> float:
-    """The largest resident memory that a process has had."""
+    """The largest resident memory that a process has had. psutil lacks it on Linux."""
     status = Path(f"/proc/{pid}/status").read_text()
     return int(status.split("VmHWM:")[1].split()[0]) * 1024 / 1e6

@@ -11,6 +11,8 @@ from pathlib import Path
 from tempfile import TemporaryFile
 from typing import Final
 
+import psutil
+
 from quorate.bench.load.runs.results import MachineInfo
 from quorate.shards.runtime.process import interpreter
 
@@ -25,7 +27,7 @@ def describe_host(directory: Path) -> MachineInfo:
     return MachineInfo(
         cpu=_read_cpu_model(),
         cores=len(os.sched_getaffinity(0)),
-        memory_gb=round(_memory_gb(), 1),
+        memory_gb=round(psutil.virtual_memory().total / 1e9, 1),
         system=f"{platform.system()} {platform.release()}",
         python=interpreter.describe_interpreter(),
         disk=f"{_describe_disk(directory)}, {_measure_sync_us(directory):.0f} µs a sync",
@@ -37,21 +39,13 @@ def _read_cpu_model() -> str:
     return match[1] if match else platform.machine()
 
 
-def _memory_gb() -> float:
-    return os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 1e9
-
-
 def _describe_disk(directory: Path) -> str:
     """Type and device of a directory's file system."""
-    longest_mount, description = "", "unknown"
-    for line in Path("/proc/self/mounts").read_text().splitlines():
-        device, mount_point, kind = line.split()[:3]
-        mount_point = mount_point.encode().decode("unicode_escape")
-        if Path(mount_point) in (directory.resolve(), *directory.resolve().parents) and len(
-            mount_point
-        ) >= len(longest_mount):
-            longest_mount, description = mount_point, f"{kind} on {device}"
-    return description
+    mounts = {Path(one.mountpoint): one for one in psutil.disk_partitions(all=True)}
+    for folder in (directory.resolve(), *directory.resolve().parents):
+        if folder in mounts:
+            return f"{mounts[folder].fstype} on {mounts[folder].device or 'none'}"
+    return "unknown"
 
 
 def _measure_sync_us(directory: Path) -> float:

@@ -121,7 +121,7 @@ async def kill_and_wait(pid: int, serves: Callable[[], Awaitable[bool]]) -> floa
 
 
 async def wait_for_successor(
-    command: bytes, pid: int, serves: Callable[[], Awaitable[bool]], poll_seconds: float = _POLL_SECONDS
+    command: list[str], pid: int, serves: Callable[[], Awaitable[bool]], poll_seconds: float = _POLL_SECONDS
 ) -> float:
     """Waits for a new process that replaces ``pid`` and has the command line ``command``. Returns the seconds
     from the start of the new process until it is serving. Raises LoadFailed if it does not start in time, or
@@ -135,7 +135,7 @@ async def wait_for_successor(
     raise LoadFailed(f"the server does not serve {SERVE_SECONDS:g} s after its start")
 
 
-async def _wait_for_restart(command: bytes, pid: int, poll_seconds: float) -> float:
+async def _wait_for_restart(command: list[str], pid: int, poll_seconds: float) -> float:
     """Waits for the process that replaces a killed server, and returns its start time as a
     ``time.perf_counter`` value."""
     with anyio.move_on_after(RESTART_SECONDS):
@@ -144,7 +144,7 @@ async def _wait_for_restart(command: bytes, pid: int, poll_seconds: float) -> fl
                 try:
                     if candidate_pid != pid:
                         return time.perf_counter() - age_s(candidate_pid)
-                except FileNotFoundError:
+                except ProcessLookupError:
                     continue  # The process has exited since it was listed.
             await anyio.sleep(poll_seconds)
     raise LoadFailed(f"the server was not started again within {RESTART_SECONDS:g} s")

@@ -1,20 +1,16 @@
-"""The CPU time, memory and disk writes of processes, as the Linux kernel counts them in ``/proc``."""
+"""The CPU time, memory and disk writes of processes."""
 
 from __future__ import annotations
 
-import os
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Final, NamedTuple
 
-from quorate.bench.load.runs.results import Cost
+import psutil
 
-_PROC: Final = Path("/proc")
-_TICKS_PER_SECOND: Final = os.sysconf("SC_CLK_TCK")
-_STATE, _PARENT, _USER, _SYSTEM, _CHILDREN_USER, _CHILDREN_SYSTEM, _STARTED = 0, 1, 11, 12, 13, 14, 19
-"""Indexes of fields in ``/proc/PID/stat``, counted from the field after the program name."""
+from quorate.bench.load.runs.results import Cost
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,37 +22,43 @@ class ProcessUsage:
     """The bytes written to files; None if the kernel does not report them."""
 
 
+@contextmanager
+def _process(pid: int) -> Iterator[psutil.Process]:
+    """Yields a process. Raises ProcessLookupError if it has ended, or ends in the block."""
+    try:
+        yield psutil.Process(pid)
+    except psutil.NoSuchProcess:
+        raise ProcessLookupError(f"there is no process {pid}") from None
+
+
 def read_usage(pid: int) -> ProcessUsage:
     """The usage of a process so far. Raises ProcessLookupError if it has ended."""
-    try:
-        fields = _read_stat(_PROC / str(pid))
-        written = _written_bytes(pid)
-    except FileNotFoundError:
-        fields, written = ["X"], None
-    if fields[_STATE] in "ZX":
-        raise ProcessLookupError(f"there is no process {pid}")
-    return ProcessUsage((int(fields[_USER]) + int(fields[_SYSTEM])) / _TICKS_PER_SECOND, written)
+    with _process(pid) as process:
+        if process.status() in (psutil.STATUS_ZOMBIE, psutil.STATUS_DEAD):
+            raise psutil.NoSuchProcess(pid)
+        times = process.cpu_times()
+        return ProcessUsage(times.user + times.system, _written_bytes(process))
 
 
 def read_usage_with_children(pid: int) -> ProcessUsage:
     """The usage of a process and its children so far, including exited ones. Raises
     ProcessLookupError."""
-    while True:
-        children = _children(pid)
-        own_usage = read_usage(pid)
-        try:
-            fields = _read_stat(_PROC / str(pid))
-            child_usages = [
-                ProcessUsage(exact_cpu_seconds(child), _written_bytes(child)) for child in children
-            ]
-        except OSError:
-            if _children(pid) == children:
-                raise
-            continue
-        # Retry if the children changed, because one that just exited may have been counted twice.
-        if _children(pid) == children:
-            break
-    exited_children_s = (int(fields[_CHILDREN_USER]) + int(fields[_CHILDREN_SYSTEM])) / _TICKS_PER_SECOND
+    with _process(pid) as parent:
+        while True:
+            children = parent.children()
+            own_usage, times = read_usage(pid), parent.cpu_times()
+            try:
+                child_usages = [
+                    ProcessUsage(exact_cpu_seconds(child.pid), _written_bytes(child)) for child in children
+                ]
+            except OSError, psutil.NoSuchProcess:
+                if parent.children() == children:
+                    raise
+                continue
+            # Retry if the children changed, because one that just exited may have been counted twice.
+            if parent.children() == children:
+                break
+    exited_children_s = times.children_user + times.children_system
     written = [one.written_bytes for one in child_usages if one.written_bytes is not None]
     return ProcessUsage(
         own_usage.cpu_seconds + exited_children_s + sum(one.cpu_seconds for one in child_usages),
@@ -64,21 +66,10 @@ def read_usage_with_children(pid: int) -> ProcessUsage:
     )
 
 
-def _children(pid: int) -> set[int]:
-    pids = set()
-    for entry in _PROC.iterdir():
-        try:
-            if entry.name.isdigit() and int(_read_stat(entry)[_PARENT]) == pid:
-                pids.add(int(entry.name))
-        except OSError:
-            continue  # The process has ended, or belongs to another user.
-    return pids
-
-
 def exact_cpu_seconds(pid: int) -> float:
     """Returns a process's CPU time, read from its CPU clock. The clock's id is computed as in
-    ``clock_getcpuclockid``. The clock is more exact than ``/proc/PID/stat``, whose rounding errors add up
-    over many processes. Raises OSError."""
+    ``clock_getcpuclockid``. psutil's times are rounded to ticks, and the errors add up over many processes.
+    Raises OSError."""
     return time.clock_gettime(~pid << 3 | 2)
 
 
@@ -94,66 +85,43 @@ def read_thread_times(pid: int) -> dict[int, ThreadTimes]:
     """Returns the CPU time of each thread of a process, by thread id. The main thread's id equals the process
     id. Raises ProcessLookupError."""
     times = {}
-    try:
-        for entry in (_PROC / str(pid) / "task").iterdir():
-            try:
-                fields, name = _read_stat(entry), (entry / "comm").read_text().strip()
-            except FileNotFoundError, ProcessLookupError:
-                continue  # The thread has ended.
-            user, system = int(fields[_USER]) / _TICKS_PER_SECOND, int(fields[_SYSTEM]) / _TICKS_PER_SECOND
-            times[int(entry.name)] = ThreadTimes(name, user, system)
-    except FileNotFoundError:
-        raise ProcessLookupError(f"there is no process {pid}") from None
+    with _process(pid) as process:
+        for thread in process.threads():
+            with suppress(psutil.NoSuchProcess):  # The thread has ended.
+                name = psutil.Process(thread.id).name()
+                times[thread.id] = ThreadTimes(name, thread.user_time, thread.system_time)
     return times
 
 
 def resident_mb(pid: int) -> float:
     """Resident memory of a process. Raises ProcessLookupError."""
-    try:
-        pages = int((_PROC / str(pid) / "statm").read_text().split()[1])
-    except FileNotFoundError:
-        raise ProcessLookupError(f"there is no process {pid}") from None
-    return pages * os.sysconf("SC_PAGE_SIZE") / 1e6
+    with _process(pid) as process:
+        return process.memory_info().rss / 1e6
 
 
 def age_s(pid: int) -> float:
-    """Returns the seconds since a process started. Raises FileNotFoundError if there is no such process."""
-    return (
-        time.clock_gettime(time.CLOCK_BOOTTIME)
-        - int(_read_stat(_PROC / str(pid))[_STARTED]) / _TICKS_PER_SECOND
-    )
+    """Returns the seconds since a process started. Raises ProcessLookupError."""
+    with _process(pid) as process:
+        # psutil adds the time of the boot, which is rounded to seconds.
+        return time.clock_gettime(time.CLOCK_BOOTTIME) - (process.create_time() - psutil.boot_time())
 
 
-def command_line(pid: int) -> bytes:
-    """The command line of a process. Raises OSError."""
-    return (_PROC / str(pid) / "cmdline").read_bytes()
+def command_line(pid: int) -> list[str]:
+    """The command line of a process. Raises ProcessLookupError."""
+    with _process(pid) as process:
+        return process.cmdline()
 
 
-def find_processes(command: bytes) -> list[int]:
+def find_processes(command: list[str]) -> list[int]:
     """Returns the ids of all processes whose command line equals ``command``."""
-    pids = []
-    for entry in _PROC.iterdir():
-        if not entry.name.isdigit():
-            continue
-        try:
-            if command_line(int(entry.name)) == command:
-                pids.append(int(entry.name))
-        except OSError:
-            continue  # The process has ended, or belongs to another user.
-    return pids
+    return [process.pid for process in psutil.process_iter(["cmdline"]) if process.info["cmdline"] == command]
 
 
-def _read_stat(process: Path) -> list[str]:
-    """Returns the fields that follow the program name in the ``stat`` file of a process or thread."""
-    return (process / "stat").read_text().rpartition(")")[2].split()
-
-
-def _written_bytes(pid: int) -> int | None:
+def _written_bytes(process: psutil.Process) -> int | None:
     try:
-        lines = (_PROC / str(pid) / "io").read_text().splitlines()
-    except PermissionError:
+        return process.io_counters().write_bytes
+    except psutil.AccessDenied:
         return None
-    return next((int(line.split()[1]) for line in lines if line.startswith("write_bytes:")), None)
 
 
 class Meter:

@@ -14,6 +14,8 @@ from itertools import count
 from pathlib import Path
 from typing import Final
 
+import psutil
+
 from quorate.bench.harness.launcher import run
 
 CLIENTS: Final = "clients"
@@ -183,7 +185,7 @@ def remove_leftovers() -> None:
     for path in sorted(_NAMESPACES.iterdir()):
         owner = path.name.removeprefix(_PREFIX).partition("-")[0]
         is_ours = path.name.startswith(_PREFIX) and owner.isdigit()
-        if is_ours and not Path("/proc", owner).exists():
+        if is_ours and not psutil.pid_exists(int(owner)):
             _ip("netns", "del", path.name)
 
 
