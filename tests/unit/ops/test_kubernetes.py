@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import gc
+import json
 import signal
 import socket
 import ssl
 import subprocess
 import sys
 import threading
-from collections.abc import AsyncGenerator, Iterator
+import warnings
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator
+from contextlib import aclosing, asynccontextmanager
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from http.client import HTTPConnection
@@ -39,6 +43,7 @@ from quorate.ops.kubernetes.starting import NodeStartup, Volume, read_volume
 from quorate.ops.kubernetes.watching import Informer
 from quorate.ops.nodes.issuing import create_ca, create_node
 from quorate.ops.nodes.options import Options
+from quorate.router.links.dialing import set_dead_peer_timeout
 from quorate.router.tls.certificates import Tls
 from quorate.shards.storage.store.directory import StoreDirectory
 from tests.helpers.devprocess import environment
@@ -65,6 +70,46 @@ async def until(holds: Any) -> None:
             if holds():
                 return
             await trio.sleep(0.01)
+
+
+WATCH_HEAD = b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n"
+EMPTY_ANSWER = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}"
+
+
+def chunk(data: bytes) -> bytes:
+    return b"%x\r\n%s\r\n" % (len(data), data)
+
+
+class Scripted:
+    """A server that answers each request with the same bytes, and then waits for the client to hang up."""
+
+    def __init__(self, answer: bytes, hangs_up: bool) -> None:
+        self.answer, self.hangs_up = answer, hangs_up
+        self.url = ""
+        self.requests: list[bytes] = []
+        self.connections = 0
+
+    async def serve(self, stream: trio.SocketStream) -> None:
+        self.connections += 1
+        self.requests.append(bytes(await stream.receive_some()))
+        await stream.send_all(self.answer)
+        if not self.hangs_up:
+            assert await stream.receive_some() == b""
+        self.connections -= 1
+
+
+@asynccontextmanager
+async def scripted(
+    answer: bytes, *, hangs_up: bool = False, host: str = "127.0.0.1"
+) -> AsyncIterator[Scripted]:
+    """Serves during the block. At its end, the client must have closed all connections."""
+    server = Scripted(answer, hangs_up)
+    async with trio.open_nursery() as nursery:
+        [listener] = await nursery.start(partial(trio.serve_tcp, server.serve, 0, host=host))
+        server.url = f"http://{f'[{host}]' if ':' in host else host}:{listener.socket.getsockname()[1]}"
+        yield server
+        await until(lambda: not server.connections)
+        nursery.cancel_scope.cancel()
 
 
 # --- Requests -----------------------------------------------------------------------------------------------
@@ -162,10 +207,66 @@ async def test_an_answer_that_is_no_object_counts_as_none(
         await Api(api.url).request("GET", f"{MAPS}/one")
 
 
-async def test_a_connection_ends_when_the_servers_machine_has_vanished(api: FakeKubernetes) -> None:
-    stream = await Api(api.url)._connect()
-    assert isinstance(stream, trio.SocketStream)
-    async with stream:
+async def test_a_request_takes_no_proxy_from_the_environment_and_follows_no_redirect(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async with scripted(EMPTY_ANSWER) as other:
+        for name in ("http_proxy", "all_proxy"):
+            monkeypatch.setenv(name, other.url)
+        for name in ("no_proxy", "NO_PROXY"):
+            monkeypatch.delenv(name, raising=False)
+        redirect = f"HTTP/1.1 307 Moved\r\nlocation: {other.url}\r\ncontent-length: 0\r\n\r\n"
+        async with scripted(redirect.encode()) as server:
+            with pytest.raises(ApiError, match="status 307"):
+                await Api(server.url).find(MAPS)
+    assert other.requests == []
+
+
+@pytest.mark.parametrize("name", [".", "..", "a/b?c"])
+async def test_an_odd_name_never_addresses_another_object(name: str) -> None:
+    path = path_of("v1", "configmaps", "default", name)
+    async with scripted(EMPTY_ANSWER) as server:
+        await Api(f"{server.url}/").find(path)
+    assert server.requests[0].startswith(f"GET {path} HTTP/1.1".encode())
+
+
+async def test_a_server_may_have_an_ipv6_address() -> None:
+    try:
+        socket.create_server(("::1", 0), family=socket.AF_INET6).close()
+    except OSError as error:
+        pytest.skip(f"this host has no IPv6 loopback: {error}")
+    async with scripted(EMPTY_ANSWER, host="::1") as server:
+        assert await Api(server.url).find(MAPS) == {}
+    assert f"host: {server.url.removeprefix('http://')}\r\n".encode() in server.requests[0].lower()
+
+
+@pytest.mark.parametrize("answer", [b"", b"hello\r\n\r\n", EMPTY_ANSWER[:-1], WATCH_HEAD + chunk(b"{}")])
+async def test_an_answer_that_is_cut_off_or_malformed_counts_as_none(answer: bytes) -> None:
+    async with scripted(answer, hangs_up=True) as server:
+        with pytest.raises(Unreachable, match=r"broke: \w"):
+            await Api(server.url).find(MAPS)
+
+
+async def test_a_tls_handshake_without_an_answer_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("quorate.ops.kubernetes.api._CONNECT_S", 0.2)
+    async with scripted(b"") as server:
+        with pytest.raises(Unreachable, match=r"no connection within 0\.2 s"):
+            await Api(server.url.replace("http", "https")).find(MAPS)
+
+
+async def test_a_connection_ends_when_the_servers_machine_has_vanished(
+    api: FakeKubernetes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    sockets: list[Any] = []
+
+    def record(connection: Any) -> None:
+        sockets.append(connection)
+        set_dead_peer_timeout(connection)
+
+    monkeypatch.setattr("quorate.ops.kubernetes.api.set_dead_peer_timeout", record)
+    async with aclosing(Api(api.url).watch(MAPS, {"resourceVersion": "100"})) as events:
+        await anext(events)
+        [stream] = sockets
         assert stream.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
         idle_s, interval_s, probes, unanswered_ms = (
             stream.getsockopt(socket.IPPROTO_TCP, option)
@@ -229,6 +330,30 @@ def test_the_servers_address_is_checked(url: str) -> None:
 
 
 # --- Watches ------------------------------------------------------------------------------------------------
+
+
+async def test_events_arrive_whole_wherever_chunks_end() -> None:
+    sent = [{"text": "a\x85b\u2028c"}, {"text": "x" * (3 << 20)}, {}]
+    data = b"".join(json.dumps(event, ensure_ascii=False).encode() + b"\n" for event in sent)
+    async with scripted(WATCH_HEAD + chunk(data[:12]) + chunk(data[12:]) + chunk(b"")) as server:
+        assert [event async for event in Api(server.url).watch(MAPS, {})] == sent
+
+
+@pytest.mark.parametrize("is_cancelled", [False, True])
+@pytest.mark.parametrize("rest", [b"", chunk(b"{}\n"), chunk(b"")])
+async def test_an_abandoned_watch_leaves_no_connection_and_no_generator(
+    rest: bytes, is_cancelled: bool
+) -> None:
+    gc.collect()
+    with warnings.catch_warnings(record=True, action="always", category=ResourceWarning) as caught:
+        async with scripted(WATCH_HEAD + chunk(b"{}\n") + rest) as server:
+            with trio.CancelScope() as scope:
+                async with aclosing(Api(server.url).watch(MAPS, {})) as events:
+                    await anext(events)
+                    if is_cancelled:
+                        scope.cancel()
+        gc.collect()
+    assert [str(warning.message) for warning in caught] == []
 
 
 async def test_a_watch_misses_nothing_while_streams_end_and_versions_are_forgotten(
@@ -339,16 +464,14 @@ async def test_watches_that_end_at_once_follow_in_growing_pauses_until_one_lasts
     ],
     ids=["nothing", "half the headers", "no event", "half a refusal"],
 )
-async def test_a_watch_ends_wherever_the_server_falls_silent(sent: bytes, autojump_clock: object) -> None:
-    ours, theirs = trio.testing.memory_stream_pair()
-    await theirs.send_all(sent)
-
-    class Silent(Api):
-        async def _connect(self) -> trio.abc.Stream:
-            return ours
-
-    with trio.fail_after(3600), pytest.raises(Unreachable, match=r"did not answer|has gone silent"):
-        await anext(Silent("http://127.0.0.1:1").watch(MAPS, {}))
+async def test_a_watch_ends_wherever_the_server_falls_silent(
+    sent: bytes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("quorate.ops.kubernetes.api.REQUEST_TIMEOUT_S", 0.5)
+    monkeypatch.setattr("quorate.ops.kubernetes.api.WATCH_TIMEOUT_S", 0.1)
+    async with scripted(sent) as server:
+        with trio.fail_after(GUARD_S), pytest.raises(Unreachable, match=r"did not answer|has gone silent"):
+            await anext(Api(server.url).watch(MAPS, {}))
 
 
 # --- The lease ----------------------------------------------------------------------------------------------
