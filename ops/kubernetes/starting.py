@@ -234,8 +234,9 @@ class NodeStartup:
     def _restore(self, backup: Path, stateful_set: Object) -> None:
         """Restores a backup into the node's directory. The new cluster uses the node's settings, and takes
         any unset settings from the backup."""
-        from quorate.ops.commands.cluster.snapshot import restore
+        from quorate.ops.backups.new_cluster import restore_node, warn_of_old_grants
         from quorate.ops.kubernetes.restored import choose_backup, identify_request
+        from quorate.shards.node.offline.restoring import RestoreOptions
 
         if self._founders > 1:
             raise Failure("--restore needs --founders 1: the other nodes join the restored one")
@@ -243,14 +244,15 @@ class NodeStartup:
         replicas = (
             None if options.replicas is None else number_parser(NODES_MAX)(options.replicas, "replicas")
         )
-        restore(
-            choose_backup(self._data, backup, identify_request(stateful_set)),
-            self._data,
-            name=self._place.name,
-            groups=None if options.groups == "auto" else options.parse_option("groups"),
-            replicas=replicas,
-            ordering=options.parse_option("ordering"),
+        groups = None if options.groups == "auto" else options.parse_option("groups")
+        overrides = RestoreOptions(groups, replicas, options.parse_option("ordering"))
+        file = choose_backup(self._data, backup, identify_request(stateful_set))
+        summary, restored = restore_node(file, self._data, self._place.name, overrides)
+        notice(
+            f"restored {summary.path}: cluster {summary.cluster}, {summary.groups} groups, "
+            f"{summary.entries} entries; {restored.sessions} sessions ended"
         )
+        warn_of_old_grants(summary, restored, self._data)
 
     # --- What Kubernetes and the cluster know ---------------------------------------------------------------
 

@@ -27,6 +27,8 @@ BELOW: Final[dict[str, frozenset[str]]] = {
 """The packages that each one may import, besides itself."""
 GENERATORS: Final = "ops/generators/"
 """They describe the public names, so they may import ``quorate``. No other source may import them."""
+COMMANDS: Final = "ops/commands/"
+"""Only other commands and the generators may import them. The command line loads them by name."""
 
 ROOMS: Final = {
     "bench": ("harness", "verify", "load", "*.py"),
@@ -181,6 +183,18 @@ def wrong_arrows(tree: Mapping[str, str]) -> list[str]:
     return sorted(set(wrong))
 
 
+def imports_of_commands(tree: Mapping[str, str]) -> list[str]:
+    """Imports of a command by code that commands call. Work that both need belongs below the commands."""
+    return sorted(
+        {
+            f"{found.path}:{found.line}: imports a command"
+            for found in imports(tree)
+            if found.module.split(".")[:3] == ["quorate", "ops", "commands"]
+            and not found.path.startswith((COMMANDS, GENERATORS))
+        }
+    )
+
+
 def rank(path: str, folder: str) -> int | None:
     """The place of a file's room in the order of ``folder``; None if the order lacks it."""
     room = path.removeprefix(f"{folder}/").partition("/")[0]
@@ -300,6 +314,23 @@ def project() -> dict[str, str]:
 
 def test_arrows_point_down_only(project: dict[str, str]) -> None:
     assert wrong_arrows(project) == []
+
+
+def test_only_commands_and_generators_import_commands(project: dict[str, str]) -> None:
+    assert imports_of_commands(project) == []
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        "def f():\n    from quorate.ops.commands.cluster.snapshot import restore",
+        "from quorate.ops import commands",
+        "from ..commands.cluster import snapshot",
+    ],
+)
+def test_an_import_of_a_command_is_found(source: str) -> None:
+    tree = dict.fromkeys(("ops/kubernetes/a.py", "ops/commands/a.py", "ops/generators/a.py"), source)
+    assert [line.partition(":")[0] for line in imports_of_commands(tree)] == ["ops/kubernetes/a.py"]
 
 
 def test_rooms_of_a_node_import_only_those_before_them(project: dict[str, str]) -> None:

@@ -36,7 +36,7 @@ from quorate.ops.cli.progress import Progress
 from quorate.ops.commands.cluster.columns import format_utc
 from quorate.ops.commands.cluster.waits import waiting
 from quorate.ops.nodes.database import DatabaseUrl, Schema, directory_or_database
-from quorate.ops.nodes.options import GROUPS_MAX, OrderingName, check_node_name, format_etcd_flags
+from quorate.ops.nodes.options import GROUPS_MAX, OrderingName, format_etcd_flags
 from quorate.shards.replica.interfaces.database_flags import DATABASE_FLAGS, with_schema
 from quorate.shards.runtime.peers.bootstrap import NODES_MAX
 
@@ -172,8 +172,7 @@ def restore(
         That default ignores leases longer than 5m. Leases no longer than 5m, or no longer than this time, are
         revoked with their keys.
     """
-    from quorate.ops.backups.restoring import find_newest
-    from quorate.ops.backups.restoring import restore as restore_backup
+    from quorate.ops.backups.new_cluster import restore_database, restore_node, warn_of_old_grants
     from quorate.shards.node.offline.restoring import RestoreOptions
 
     node_options = {"name": name, "replicas": replicas, "ordering": ordering}
@@ -181,48 +180,21 @@ def restore(
     for flag, value, maximum in (("groups", groups, GROUPS_MAX), ("replicas", replicas, NODES_MAX)):
         if value is not None and value > maximum:
             raise UsageError(f"--{flag} {value}: expected a number from 1 to {maximum}")
-    try:
-        if isinstance(target, Path):
-            if name is None:
-                raise UsageError("--name is missing: name the node that gets the directory")
-            check_node_name(name)
-            become_owner([target], reads=[source])
-            overrides = RestoreOptions(groups, replicas, ordering)
-            summary, restored = restore_backup(
-                find_newest(source), target, name, overrides, lock_wait_s=lock_wait
-            )
-            what_to_start, flags = (
-                "the node",
-                f"--name {name} --data {data} --listen HOST:PORT --peer HOST:PORT",
-            )
-        else:
-            from quorate.ops.backups import databases
-
-            summary, restored = databases.restore(find_newest(source), *target, groups, lock_wait_s=lock_wait)
-            what_to_start, flags = (
-                "its processes",
-                with_schema(f"{DATABASE_FLAGS} --listen HOST:PORT", target[1]),
-            )
-    except BackupDamaged as error:
-        raise Failure(f"{error}; nothing was restored") from None
+    if isinstance(target, Path):
+        if name is None:
+            raise UsageError("--name is missing: name the node that gets the directory")
+        overrides = RestoreOptions(groups, replicas, ordering)
+        summary, restored = restore_node(source, target, name, overrides, lock_wait_s=lock_wait)
+        what_to_start, flags = "the node", f"--name {name} --data {data} --listen HOST:PORT --peer HOST:PORT"
+    else:
+        summary, restored = restore_database(source, *target, groups, lock_wait_s=lock_wait)
+        what_to_start, flags = "its processes", with_schema(f"{DATABASE_FLAGS} --listen HOST:PORT", target[1])
     flags += format_etcd_flags(dict.fromkeys(restored.etcd, "HOST:PORT"))
     notice(
         f"restored {_format_summary(summary)}; {restored.sessions} sessions ended; start {what_to_start} "
         f"with `quorate serve {flags}`, and if the cluster used TLS with --tls-ca, --tls-cert and --tls-key"
     )
-    if restored.etcd:
-        notice(
-            "etcd's leases of up to 5 minutes, or up to --lock-wait, are revoked; "
-            f"with longer ones, leader keys belong again to their holders of {format_utc(summary.time)}: "
-            "delete such keys before their clients connect"
-        )
-    if restored.tokens:
-        notice(
-            f"{restored.tokens} tokens are valid as they were at {format_utc(summary.time)}: those revoked "
-            "since then are valid again, and newer ones are not; see `quorate token ls`, and end what must "
-            "not be valid with `quorate token revoke`; if you have no valid token, "
-            f"`quorate access recover {data or 'DIR'}` on the node's host makes one"
-        )
+    warn_of_old_grants(summary, restored, data)
     return 0
 
 

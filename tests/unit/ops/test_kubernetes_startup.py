@@ -5,10 +5,12 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
+from quorate.ops.backups.restoring import Summary
 from quorate.ops.cli.exits import Failure
 from quorate.ops.kubernetes import restored
 from quorate.ops.kubernetes.api import Api, Object, path_of
@@ -231,15 +233,22 @@ async def test_a_renamed_release_starts_no_empty_cluster_without_consent(release
 async def backups(release: Release, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """The folder from which the release's pod has been restored."""
 
-    def restore(file: Path, data: Path, **options: Any) -> None:
+    def restore(file: Path, data: Path, *others: Any) -> tuple[Summary, Any]:
         write_small_file(data / "admission", {})
+        return Summary(file, "00", 0.0, 1, 0, 0), SimpleNamespace(sessions=0, etcd=(), tokens=2)
 
-    monkeypatch.setattr("quorate.ops.commands.cluster.snapshot.restore", restore)
+    monkeypatch.setattr("quorate.ops.backups.new_cluster.restore_node", restore)
     monkeypatch.setattr("quorate.ops.kubernetes.starting.read_lineage", lambda data: {})
     (tmp_path / "2020-01-01T030000.000Z.backup").touch()
     assert not await release.refusal(tmp_path)
     await release.pod().record()
     return tmp_path
+
+
+async def test_a_pod_warns_that_a_restore_makes_revoked_tokens_valid(
+    capsys: pytest.CaptureFixture[str], backups: Path
+) -> None:
+    assert "2 tokens are valid as they were at 1970-01-01T00:00:00Z" in capsys.readouterr().err
 
 
 async def test_a_restore_may_stay_in_the_values(release: Release, backups: Path) -> None:
