@@ -196,7 +196,7 @@ class Credentials:
         if tls.session_reused:
             certificate.intermediates = known_intermediates
         else:
-            certificate.intermediates = _intermediates_of(tls)
+            certificate.intermediates = _intermediates_of(certificate, tls)
             if tls.version() == "TLSv1.2":
                 self._intermediates[issuer] = known_intermediates | certificate.intermediates
         return certificate
@@ -206,15 +206,15 @@ class Credentials:
         return certificate.origin() in self.revoked or not self.revoked.isdisjoint(certificate.intermediates)
 
 
-def _intermediates_of(tls: Any) -> frozenset[Origin]:
+def _intermediates_of(certificate: Certificate, tls: Any) -> frozenset[Origin]:
     """Returns the intermediate CAs in the chain of the other end's certificate. Raises ValueError."""
-    chain = [Certificate(encoded) for encoded in tls.get_verified_chain()]
+    chain = [certificate, *_parse_authorities(tls.get_verified_chain()[1:])]
     origins = {one.origin() for one in chain[1:-1]}
     if chain[-1].is_issued_by(chain[-1]):
         return frozenset(origins)
     # OpenSSL ends the chain at the first certificate that is in the CA file. That certificate's issuers may
     # be revoked, too.
-    trusted = [Certificate(encoded) for encoded in tls.context.get_ca_certs(binary_form=True)]
+    trusted = _parse_authorities(tls.context.get_ca_certs(binary_form=True))
     pending = [chain[-1]]
     while pending:
         certificate = pending.pop()
@@ -223,6 +223,13 @@ def _intermediates_of(tls: Any) -> frozenset[Origin]:
             pending.extend([one for one in trusted if certificate.is_issued_by(one)])
             trusted = [one for one in trusted if one not in pending]
     return frozenset(origins)
+
+
+def _parse_authorities(certificates: list[bytes]) -> list[Certificate]:
+    try:
+        return [Certificate(encoded) for encoded in certificates]
+    except ValueError as error:
+        raise ValueError(f"the fault is in a CA of its chain or of the CA's file: {error}") from error
 
 
 def _read_stamp(files: Tls) -> Stamp:

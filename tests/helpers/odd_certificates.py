@@ -49,6 +49,13 @@ ODD: Final[Mapping[str, tuple[bytes, bytes]]] = {
     "two common names": (der(0x30, common_name(b"Users")[2:], ALICE[2:]), b""),
 }
 """By what is odd: the name and an extension of a client's certificate. All belong to alice."""
+REFUSED: Final[Mapping[str, str]] = {
+    "e-mail name in Latin-1": "one of its extensions is malformed or unsupported",
+    "ediPartyName": "one of its extensions is malformed or unsupported: .*EDIPartyName",
+    "critical=FALSE written out": "it is no certificate in strict DER format",
+    "malformed policies": "one of its extensions is malformed or unsupported",
+}
+"""Those of ``ODD`` that Quorate refuses, each with a pattern of the cause that it gives."""
 UNREADABLE: Final = common_name(b"\0alice", 0x03)
 """A name that is no text."""
 
