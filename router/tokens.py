@@ -21,7 +21,7 @@ from typing import Final
 from quorate.primitives.errors import PermissionDenied
 from quorate.router.addresses import parse_ip_address, split_address
 from quorate.router.session.denials import FinalDenial
-from quorate.router.small_files import decode_text, read_small
+from quorate.router.small_files import NotText, decode_text, read_small
 
 TOKEN: Final = "QUORATE_TOKEN"
 """The environment variable with a token."""
@@ -108,9 +108,11 @@ class TokenSource:
             source_name = redact_secrets(str(token))  # The token itself may stand in place of its file.
             try:
                 token_text = decode_text(read_small(str(token), waits=waits)).strip()
-            except (OSError, UnicodeDecodeError) as error:
-                reason = (getattr(error, "strerror", None) or "not a text").lower()
-                # The cause has the path or the content.
+            except NotText as fault:
+                raise ValueError(f"cannot read the token file {source_name}, {fault}") from None
+            except OSError as error:
+                reason = (error.strerror or type(error).__name__).lower()
+                # The cause has the path.
                 raise ValueError(f"cannot read the token file {source_name}: {reason}") from None
         else:
             source_name, token_text = "the text given", token.strip()

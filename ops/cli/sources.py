@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import io
 import os
 import sys
@@ -12,18 +11,12 @@ from typing import Final
 from quorate.ops.cli.exits import UsageError, notice, one_line
 from quorate.ops.cli.program import Verbatim
 from quorate.primitives.wire.limits import VALUE_BYTES_MAX
+from quorate.router.small_files import NotText, decode_text
 
 READ_MAX: Final = 16 * VALUE_BYTES_MAX
 """The maximum number of bytes to read. It is larger than the limit on values, because a value's JSON can be
 several times as long as its stored form."""
 _STANDARD_INPUT: Final = ("-", "@-")
-_BYTE_ORDER_MARKS: Final = (
-    (codecs.BOM_UTF8, "utf-8"),
-    (codecs.BOM_UTF32_LE, "utf-32-le"),
-    (codecs.BOM_UTF32_BE, "utf-32-be"),
-    (codecs.BOM_UTF16_LE, "utf-16-le"),
-    (codecs.BOM_UTF16_BE, "utf-16-be"),
-)
 
 
 class Source:
@@ -38,22 +31,12 @@ class Source:
             raise UsageError(f"{name} is too large: a value can have at most {VALUE_BYTES_MAX:,} bytes")
 
     def text(self) -> str:
-        """Decodes the bytes as UTF-8, or in the encoding that their byte order mark indicates. Drops the
-        final newline, so that the output of ``get`` can be stored again. Raises UsageError."""
-        text = _decode_text(self.name, self.data, "to store its bytes, add --value-as bytes")
-        return text.removesuffix("\n").removesuffix("\r")
-
-
-def _decode_text(name: str, data: bytes, remedy: str) -> str:
-    mark, encoding = next((one for one in _BYTE_ORDER_MARKS if data.startswith(one[0])), (b"", "utf-8"))
-    try:
-        text = data[len(mark) :].decode(encoding)
-    except UnicodeDecodeError as error:
-        reason = f"byte {error.start + len(mark):,} is not {encoding.upper()}"
-        raise UsageError(f"{name} is not text: {reason}; {remedy}") from None
-    if "\0" in text:
-        raise UsageError(f"{name} is not text: it contains zero bytes; {remedy}")
-    return text
+        """Decodes the bytes. Drops the final newline, so that the output of ``get`` can be stored again.
+        Raises UsageError."""
+        try:
+            return decode_text(self.data).removesuffix("\n").removesuffix("\r")
+        except NotText as error:
+            raise UsageError(f"{self.name}, {error}, or add --value-as bytes to store its bytes") from None
 
 
 def is_stdin(typed: str | None) -> bool:
@@ -90,7 +73,10 @@ def read_lines(typed: str, what: str) -> tuple[str, Iterator[str]]:
         raise UsageError(f"cannot read the {what}: {one_line(error)}") from None
     if len(data) > READ_MAX:
         raise UsageError(f"{name} is too large: the {what} can have at most {READ_MAX:,} bytes")
-    lines = io.StringIO(_decode_text(name, data, "save it as UTF-8"), newline=None)
+    try:
+        lines = io.StringIO(decode_text(data), newline=None)
+    except NotText as error:
+        raise UsageError(f"{name}, {error}") from None
     return name, (line.removesuffix("\n") for line in lines)
 
 

@@ -1,6 +1,6 @@
 """Reads TOML files that people write by hand.
 
-It accepts common variations: UTF-16, byte order marks, any line ends, and keys with capitals or underscores.
+It accepts common variations: byte order marks, any line ends, and keys with capitals or underscores.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from quorate.ops.cli.exits import Failure, trying_to
-from quorate.router.small_files import decode_text, detect_encoding
+from quorate.router.small_files import NotText, decode_text
 
 
 def read_table(path: Path) -> dict[str, Any]:
@@ -19,10 +19,8 @@ def read_table(path: Path) -> dict[str, Any]:
         content = path.read_bytes()
     try:
         text = decode_text(content).replace("\r\n", "\n").replace("\r", "\n")
-    except UnicodeDecodeError as error:
-        encoding = detect_encoding(content).removesuffix("-sig")
-        line = content.count(b"\n", 0, error.start) + 1
-        raise Failure(f"{path} is not {encoding.upper()} text in line {line}; save it as UTF-8") from None
+    except NotText as error:
+        raise Failure(f"{path}, {error}") from None
     try:
         return tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:

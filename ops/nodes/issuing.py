@@ -115,6 +115,7 @@ def _revoke(directory: Path, name: str) -> int:
     try:
         certificate = x509.load_pem_x509_certificate(path.read_bytes())
         content = ca_path.read_bytes()
+        parse_certificates(content)  # Refuse a file that nodes cannot read before it is changed.
         read_revoked(content)  # Raises if the list is damaged, so that no revocation is lost.
         content, numbers = remove_crls(content, authority)
     except OSError as error:

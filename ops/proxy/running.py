@@ -30,6 +30,7 @@ from quorate.router.addresses import parse_url
 from quorate.router.client.client import Client, attach
 from quorate.router.lines import write_line
 from quorate.router.links.dialing import format_os_error
+from quorate.router.small_files import NotText, decode_text, read_small
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.engine.access.standing import Cause, Denial
 from quorate.shards.frontends.api.dialect import API
@@ -70,8 +71,9 @@ def find_secret(file: str | None) -> bytes:
                 write_atomically(path, f"{secrets.token_urlsafe(32)}\n".encode(), overwrites=False)
         if path.stat().st_mode & (stat.S_IROTH | stat.S_IWOTH) and path.is_file():
             notice(f"other users have access to the secret: run `chmod 600 {file}`")
-        with path.open(encoding="latin-1") as secret_file:
-            return _validate_secret(secret_file.read(2 * SECRET_CHARS_MAX), file)
+        return _validate_secret(decode_text(read_small(file, waits=True)), file)
+    except NotText as error:
+        raise Failure(f"cannot use the secret file {file}, {error}") from None
     except OSError as error:
         raise Failure(f"cannot use the secret file {file}: {format_os_error(error)}") from None
 

@@ -5,13 +5,13 @@ The commands go into a temporary file. So the input may be a pipe, and cannot ch
 
 from __future__ import annotations
 
-import codecs
 import hashlib
 import io
 import json
 import marshal
 import re
 from collections.abc import Iterator
+from functools import partial
 from typing import IO, Any, Final
 
 from quorate.ops.cli.exits import Failure
@@ -26,6 +26,7 @@ from quorate.primitives.wire.limits import VALUE_BYTES_MAX
 from quorate.primitives.wire.operations import Refused
 from quorate.primitives.wire.records import U32, Type
 from quorate.primitives.wire.together import format_name
+from quorate.router.small_files import NotText, decode_chunks
 
 BATCH_ENTRIES: Final = 2000
 _BATCH_BYTES: Final = 4 << 20
@@ -93,7 +94,9 @@ class CheckedFile:
                 self._read(self._lines(stream, progress))
         except json.JSONDecodeError as error:
             reason = f"truncated, or not JSON ({error.msg.removesuffix(' at')} at column {error.colno})"
-        except UnicodeError:
+        except NotText as error:
+            raise Failure(f"{name}, {error}; nothing was imported") from None
+        except UnicodeError:  # A JSON escape can spell half of a surrogate pair.
             reason = "not valid UTF-8 or UTF-16"
         except RecursionError:
             reason = "nested too deeply"
@@ -202,16 +205,13 @@ def _check_writes(plan: Plan, writes: list[Write]) -> None:
 
 
 def _decode_lines(stream: IO[bytes]) -> Iterator[str]:
-    """Yields the stream's lines, in any encoding that JSON allows. Invalid bytes are decoded as lone
-    surrogates instead of raising here, so that the error is later reported with the right line number."""
-    data = stream.read(1 << 16)
-    encoding = json.detect_encoding(data)
-    errors = "surrogateescape" if encoding.startswith("utf-8") else "surrogatepass"
-    decoder = io.IncrementalNewlineDecoder(codecs.getincrementaldecoder(encoding)(errors), translate=True)
+    """Yields the stream's lines, whatever their line ends. Raises NotText."""
+    newlines = io.IncrementalNewlineDecoder(None, translate=True)
     partial_line = ""
-    while data and len(partial_line) <= _LINE_MAX:
-        *lines, partial_line = (partial_line + decoder.decode(data)).split("\n")
+    for text in decode_chunks(iter(partial(stream.read, 1 << 20), b"")):
+        *lines, partial_line = (partial_line + newlines.decode(text)).split("\n")
         yield from lines
-        data = stream.read(1 << 20)
-    if partial_line := partial_line + decoder.decode(b"", final=True):
+        if len(partial_line) > _LINE_MAX:
+            break
+    if partial_line:
         yield partial_line

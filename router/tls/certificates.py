@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from quorate.primitives.public import publish
-from quorate.router.small_files import read_small
+from quorate.router.small_files import NotText, read_small
 from quorate.router.tls.pem import diagnose_certificate, diagnose_key, parse_certificates
 from quorate.router.tls.revoked import Revoked, find_broken_chain, read_revoked
 from quorate.router.tls.x509 import Certificate, Origin
@@ -346,6 +346,8 @@ def read_certificates(path: str, *, waits: bool = False) -> list[bytes]:
         return parse_certificates(read_file(path, waits=waits))
     except CertificateError:
         raise
+    except NotText as error:
+        raise CertificateError(f"{path}, {error}") from error
     except ValueError as error:
         raise CertificateError(f"{path} is damaged: {error}; copy it again") from error
 

@@ -249,10 +249,17 @@ def test_existing_primitives_are_refused_unless_they_are_to_be_replaced(run, url
     assert run("export", "list", "absent")[:2] == (3, "")
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-be"])
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 def test_files_from_windows_are_accepted(run, url, tmp_path, encoding) -> None:
     output(run, "import", saved(tmp_path, sample("list").replace("\n", "\r\n\r\n"), encoding))
     assert content(output(run, "export")) == content(sample("list"))
+
+
+@pytest.mark.parametrize("encoding", ["utf-16-be", "utf-32"])
+def test_a_file_in_another_encoding_is_refused_with_the_remedy(run, url, tmp_path, encoding) -> None:
+    code, _, err = run("import", saved(tmp_path, sample("list"), encoding))
+    assert code == 1
+    assert "UTF-32 or UTF-16 without a byte order mark; save it as UTF-8; nothing was imported" in err
 
 
 @pytest.mark.parametrize(

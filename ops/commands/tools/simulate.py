@@ -40,6 +40,7 @@ from quorate.ops.cli.output import Format, Row, Rows, write_result
 from quorate.ops.cli.progress import Progress
 from quorate.ops.cli.values import parse_whole
 from quorate.primitives.version import VERSION
+from quorate.router.small_files import NotText, decode_text
 from quorate.shards.replica.system.orderings import RAFT
 
 FAILURES_MAX: Final = 10
@@ -308,10 +309,10 @@ def _shrink_failure(outcome: Outcome) -> Outcome:
 
 def _read_seed_file(path: Path) -> SeedFile:
     try:
-        file = decode(path.read_text(encoding="utf-8"))
+        file = decode(decode_text(path.read_bytes()))
     except OSError as error:
         raise UsageError(f"{path}: {error.strerror}") from None
-    except (SeedFileError, UnicodeDecodeError) as error:
+    except (SeedFileError, NotText) as error:
         raise UsageError(f"{path}: {error}") from None
     if file.product != VERSION:
         raise UsageError(

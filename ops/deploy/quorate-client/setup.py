@@ -26,7 +26,7 @@ PACKAGES: Final = ("primitives", "primitives.*", "router", "router.*", "ops", "o
 DEPENDENCIES: Final = {
     "anyio",
     "cbor2",
-    "cryptography",  # It reads a CA's list of revoked certificates.
+    "cryptography",  # It reads certificates, and a CA's list of revoked ones.
     "msgspec",
     "outcome",
     "trio",

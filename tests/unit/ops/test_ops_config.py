@@ -110,7 +110,7 @@ def test_a_file_is_read_however_an_editor_saves_it(tmp_path: Path, encoding: str
 
 def test_a_file_in_an_old_code_page_is_refused_with_the_line(tmp_path: Path) -> None:
     (tmp_path / "n1.toml").write_bytes('name = "n1"\n# für uns\n'.encode("cp1252"))
-    with pytest.raises(Failure, match="is not UTF-8 text in line 2; save it as UTF-8"):
+    with pytest.raises(Failure, match="line 2: byte 15 is not UTF-8; save it as UTF-8"):
         read_file(tmp_path / "n1.toml")
 
 
