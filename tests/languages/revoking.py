@@ -16,15 +16,17 @@ from tests.helpers.revocations import respelled_list
 from tests.helpers.waiting import wait_until
 
 REVOKED = "the node's certificate was revoked"
-REASONS = (REVOKED, "that its CA has not signed", REVOKED, "has a part in DER format")
+NOT_TEXT = "neither UTF-8 nor UTF-16 with a byte order mark; save it as UTF-8"
+REASONS = (REVOKED, "that its CA has not signed", REVOKED, "has a part in DER format", NOT_TEXT, NOT_TEXT)
 """Why clients refuse each URL but the first."""
 
 
 @contextmanager
 def revoking(folder):
-    """Yields five URLs with a key of SEC 1, and files as Windows saves them. The first revokes a stranger,
-    the second also the node. The third is the first with a wrong signature under its list. The last two
-    revoke the node in a list that spells its issuer otherwise, and in one in DER format."""
+    """Yields seven URLs with a key of SEC 1, and files as Windows saves them. The first revokes a stranger,
+    the second also the node. The third is the first with a wrong signature under its list. The next two
+    revoke the node in a list that spells its issuer otherwise, and in one in DER format. The last two are
+    the first in Latin-1 and in UTF-32."""
     port = free_port(1)
     with Dev("--tls", "--grpc", str(port), groups=1) as dev:
         ready = dev.wait_for(r"ready: (\S+\?(\S+))")
@@ -38,6 +40,8 @@ def revoking(folder):
         create_client(folder, "stranger", 1)
         revoke(folder, "stranger")
         (folder / "earlier").write_text((folder / "ca.crt").read_text(), "utf-16")
+        for encoding in ("latin-1", "utf-32"):
+            (folder / encoding).write_text("Zoë\n" + (folder / "ca.crt").read_text(), encoding)
         ca, begin, rest = (folder / "ca.crt").read_text().partition("-----BEGIN X509 CRL")
         listed = x509.load_pem_x509_crl((begin + rest).encode()).public_bytes(form.Encoding.DER)
         forged = x509.load_der_x509_crl(listed[:-1] + bytes([listed[-1] ^ 1]))
@@ -49,7 +53,8 @@ def revoking(folder):
         (folder / "mixed").write_bytes(ca.encode() + other.public_bytes(form.Encoding.DER))
         options = f"cert={files['cert']}&key={folder}/sec1&token_file={folder}/token&ca={folder}"
         url = f"quorates+grpc://127.0.0.1:{port}?{options}"
-        yield [f"{url}/{name}" for name in ("earlier", "ca.crt", "forged", "respelled", "mixed")]
+        names = ("earlier", "ca.crt", "forged", "respelled", "mixed", "latin-1", "utf-32")
+        yield [f"{url}/{name}" for name in names]
 
 
 @contextmanager

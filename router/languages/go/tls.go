@@ -13,7 +13,10 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 	"google.golang.org/grpc/credentials"
 )
 
@@ -42,16 +45,20 @@ func (r *route) readTLS() (credentials.TransportCredentials, error) {
 	return credentials.NewTLS(config), nil
 }
 
-// readFile reads a token, PEM or DER. Windows begins a text with a byte order mark, and may use UTF-16.
+var errNotText = errors.New("it is neither UTF-8 nor UTF-16 with a byte order mark; save it as UTF-8")
+
+// readFile reads a token or PEM. With errNotText it still returns the content, which may be DER.
 func readFile(name string) ([]byte, error) {
 	data, err := os.ReadFile(name)
-	for _, mark := range []string{"\xef\xbb\xbf", "\xff\xfe", "\xfe\xff"} {
-		if text, found := bytes.CutPrefix(data, []byte(mark)); found {
-			// The contents are ASCII, so dropping zero bytes decodes UTF-16.
-			return bytes.ReplaceAll(text, []byte{0}, nil), err
-		}
+	if err != nil {
+		return nil, err
 	}
-	return data, err
+	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), data)
+	// UTF-32, and UTF-16 without a mark, often decode without an error, but to text with zero bytes.
+	if err != nil || !utf8.Valid(text) || bytes.IndexByte(text, 0) >= 0 {
+		return text, &os.PathError{Op: "read", Path: name, Err: errNotText}
+	}
+	return text, nil
 }
 
 // trustCAs makes config accept certificates that the CAs in a file have signed, unless a revocation list
@@ -66,6 +73,8 @@ func trustCAs(config *tls.Config, file string) error {
 	} else if bytes.IndexByte(text, asn1.TagOID) >= 0 {
 		// PEM text never contains this byte, and every CRL in DER does.
 		return fmt.Errorf("%s has a part in DER format, which must be in PEM format", file)
+	} else if err != nil {
+		return err
 	}
 	var cas []*x509.Certificate
 	var lists []*x509.RevocationList

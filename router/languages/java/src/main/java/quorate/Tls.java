@@ -1,6 +1,8 @@
 package quorate;
 
 import static java.nio.charset.StandardCharsets.ISO_8859_1;
+import static java.nio.charset.StandardCharsets.UTF_16;
+import static java.nio.charset.StandardCharsets.UTF_8;
 
 import io.grpc.ChannelCredentials;
 import io.grpc.TlsChannelCredentials;
@@ -37,7 +39,6 @@ import javax.net.ssl.TrustManagerFactory;
  */
 final class Tls extends PKIXCertPathChecker {
     private static final int SEQUENCE = 0x30, OCTETS = 4, INTEGER = 2, OBJECT_ID = 6;
-    private static final Pattern BYTE_ORDER_MARK = Pattern.compile("\\xef\\xbb\\xbf|\\xff\\xfe|\\xfe\\xff");
     private final CertificateFactory reader;
     private final List<X509CRL> crls = new ArrayList<>();
     private final List<X509Certificate> cas = new ArrayList<>();
@@ -67,9 +68,13 @@ final class Tls extends PKIXCertPathChecker {
     /** Reads a token, PEM or DER. Windows begins a text with a byte order mark, and may use UTF-16. */
     static byte[] read(String file) throws IOException {
         byte[] data = Files.readAllBytes(Path.of(file));
-        var mark = BYTE_ORDER_MARK.matcher(new String(data, ISO_8859_1));
-        // The contents are ASCII, so dropping zero bytes decodes UTF-16.
-        return mark.lookingAt() ? mark.replaceFirst("").replace("\0", "").getBytes(ISO_8859_1) : data;
+        // Both marks of UTF-16 begin with FE or FF, which UTF-8 never has.
+        String text = new String(data, data.length > 0 && (data[0] & 0xff) >= 0xfe ? UTF_16 : UTF_8);
+        if (text.indexOf(OBJECT_ID) >= 0) return data; // DER always has this byte, and text never does.
+        if (text.contains("\0") || text.contains("\ufffd")) {
+            throw new IOException("it is neither UTF-8 nor UTF-16 with a byte order mark; save it as UTF-8");
+        }
+        return text.replaceFirst("^\ufeff", "").getBytes(UTF_8);
     }
 
     private static InputStream streamOf(byte[] data) { return new ByteArrayInputStream(data); }
