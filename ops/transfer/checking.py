@@ -6,12 +6,10 @@ The commands go into a temporary file. So the input may be a pipe, and cannot ch
 from __future__ import annotations
 
 import hashlib
-import io
 import json
 import marshal
 import re
 from collections.abc import Iterator
-from functools import partial
 from typing import IO, Any, Final
 
 from quorate.ops.cli.exits import Failure
@@ -26,7 +24,7 @@ from quorate.primitives.wire.limits import VALUE_BYTES_MAX
 from quorate.primitives.wire.operations import Refused
 from quorate.primitives.wire.records import U32, Type
 from quorate.primitives.wire.together import format_name
-from quorate.router.small_files import NotText, decode_chunks
+from quorate.router.small_files import NotText, decode_lines
 
 BATCH_ENTRIES: Final = 2000
 _BATCH_BYTES: Final = 4 << 20
@@ -123,7 +121,7 @@ class CheckedFile:
                 batch, size = [], 0
 
     def _lines(self, stream: IO[bytes], progress: Progress) -> Iterator[Fields]:
-        lines = _decode_lines(stream)
+        lines = decode_lines(stream, _LINE_MAX)
         for line in lines:
             self._line_number += 1
             progress.advance()
@@ -202,16 +200,3 @@ def _check_writes(plan: Plan, writes: list[Write]) -> None:
         operation = command(plan.type, write.op)
         operation.measure(write.args, write.body)
         plan.level = max(plan.level, operation.level_of(write.args))
-
-
-def _decode_lines(stream: IO[bytes]) -> Iterator[str]:
-    """Yields the stream's lines, whatever their line ends. Raises NotText."""
-    newlines = io.IncrementalNewlineDecoder(None, translate=True)
-    partial_line = ""
-    for text in decode_chunks(iter(partial(stream.read, 1 << 20), b"")):
-        *lines, partial_line = (partial_line + newlines.decode(text)).split("\n")
-        yield from lines
-        if len(partial_line) > _LINE_MAX:
-            break
-    if partial_line:
-        yield partial_line

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import io
 from itertools import batched
 
 import pytest
 
-from quorate.router.small_files import NotText, decode_chunks, decode_text
+from quorate.router.small_files import NotText, decode_chunks, decode_lines, decode_text
 
 TEXT = "one\r\nzoë 😀\rthree\n"
 
@@ -20,6 +21,12 @@ def in_chunks(content: bytes, size: int) -> str:
 def test_a_byte_order_mark_chooses_the_encoding_and_is_dropped(text: str, encoding: str) -> None:
     content = f"\ufeff{text}".encode(encoding)
     assert decode_text(content) == in_chunks(content, 1) == decode_text(text.encode()) == text
+
+
+@pytest.mark.parametrize("end", ["\n", "\r\n", "\r", ""])
+def test_lines_may_have_any_ends(end: str) -> None:
+    stream = io.BytesIO(f"{TEXT}four{end}".encode("utf-16"))
+    assert list(decode_lines(stream, 100)) == ["one", "zoë 😀", "three", "four"]
 
 
 @pytest.mark.parametrize("size", [1, 5, 100])
