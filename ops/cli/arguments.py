@@ -6,18 +6,17 @@ automatically gains the options that control how they are parsed (``--key-as``, 
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from enum import Enum
 from pathlib import Path
-from typing import Annotated, Any, Final, Literal, TypeVar
+from typing import Annotated, Any, Final, Literal
+
+from cyclopts import Group
 
 from quorate.ops.cli.output import Format
-from quorate.ops.cli.program import Group, Parameter
+from quorate.ops.cli.program import Offers, Parameter, at_most_one, read_by
 from quorate.ops.cli.values import parse_read, parse_seconds, parse_whole, show_seconds
 from quorate.primitives.handles.handle import ReadLevel
 from quorate.primitives.wire.codec import Key
-
-T = TypeVar("T")
 
 GLOBAL: Final = Group("Global options", sort_key=90)
 
@@ -39,12 +38,6 @@ class Absent(Enum):
 
 ABSENT: Final = Absent.ABSENT
 """The default of an optional value argument. None cannot be the default, because None is a valid value."""
-
-
-def read_by(parse: Callable[[str], T], shown: str) -> Parameter:
-    """Declares an argument or option whose text is converted by ``parse``. ``parse`` raises ValueError for
-    bad input. Help shows ``shown`` as the placeholder for the value."""
-    return Parameter(read=parse, value=shown)
 
 
 def _parse_positive(text: str) -> int:
@@ -139,11 +132,11 @@ def _parse_file(text: str) -> Path:
     return Path(text)
 
 
-NON_EMPTY: Final = Parameter(read=_parse_non_empty)
+NON_EMPTY: Final = read_by(_parse_non_empty)
 """Rejects an empty value. Use it for arguments that restrict a command's scope. Otherwise an unset shell
 variable would make the command apply to everything."""
 
-CONDITIONS: Final = Group("Conditions", help="at most one", exclusive=True, sort_key=50)
+CONDITIONS: Final = Group("Conditions", help="at most one", validator=at_most_one, sort_key=50)
 
 Condition = Parameter(group=CONDITIONS)
 """Puts an option in the ``CONDITIONS`` group. At most one option of that group may be given."""
@@ -157,34 +150,35 @@ Counts = Annotated[tuple[int, ...], read_by(_parse_counts, "N,…")]
 """Numbers above 0."""
 WholeOrAuto = Annotated[int | Literal["auto"], read_by(_parse_whole_or_auto, "N|auto")]
 CountsOrAuto = Annotated[tuple[int | str, ...], read_by(_parse_counts_or_auto, "N|auto,…")]
-Ranges = Annotated[tuple[tuple[int, int], ...], read_by(_parse_ranges, "N-M,…")]
-"""Numbers and ranges of numbers."""
+Ranges = Annotated[Any, read_by(_parse_ranges, "N-M,…")]
+"""Numbers and ranges of numbers, as a tuple of pairs. The type does not say so, because cyclopts would give a
+positional tuple all spare arguments."""
 Rate = Annotated[float, read_by(_parse_rate, "N")]
 Revision = Annotated[int, read_by(_parse_revision, "N")]
 Seconds = Annotated[float, read_by(parse_seconds, "DURATION"), Parameter(show_default=show_seconds)]
 SecondsOrZero = Annotated[float, read_by(_parse_seconds_or_zero, "DURATION")]
-Directory = Annotated[Path, Parameter(metavar="DIR", read=_parse_target)]
+Directory = Annotated[Path, read_by(_parse_target), Parameter(metavar="DIR")]
 """A directory. An empty name, as from an unset shell variable, is an error and does not mean the current
 directory."""
-Target = Annotated[Path, Parameter(metavar="DIR|FILE", read=_parse_target)]
+Target = Annotated[Path, read_by(_parse_target), Parameter(metavar="DIR|FILE")]
 """A directory or a file. An empty name is an error."""
-Destination = Annotated[Path, Parameter(metavar="DIR|FILE", read=_parse_destination)]
+Destination = Annotated[Path, read_by(_parse_destination), Parameter(metavar="DIR|FILE")]
 """A directory that exists, or a file to write."""
 GivenFile = Annotated[Path, read_by(_parse_file, "FILE")]
 """A credentials file, such as a certificate or token. An empty name is an error rather than the default."""
 GivenFileName = Annotated[str, read_by(lambda text: str(_parse_file(text)), "FILE")]
 """Like ``GivenFile``, but parsed to a ``str`` instead of a ``Path``."""
-NodeName = Annotated[str, Parameter(offers="node")]
-ContextName = Annotated[str, Parameter(metavar="NAME", offers="context")]
-GivenCluster = Parameter(read=_parse_cluster)
+NodeName = Annotated[str, Offers("node")]
+ContextName = Annotated[str, Parameter(metavar="NAME"), Offers("context")]
+GivenCluster = read_by(_parse_cluster)
 """A parameter for options that select the cluster. It rejects an empty value, instead of falling back to the
 default cluster."""
-PrimitiveName = Annotated[str, Parameter(offers="primitive")]
-UserName = Annotated[str, Parameter(offers="user")]
-RoleName = Annotated[str, Parameter(offers="role")]
-TokenId = Annotated[str, Parameter(offers="token")]
-SessionId = Annotated[str, Parameter(offers="session")]
-NamespaceName = Annotated[str, Parameter(offers="namespace")]
+PrimitiveName = Annotated[str, Offers("primitive")]
+UserName = Annotated[str, Offers("user")]
+RoleName = Annotated[str, Offers("role")]
+TokenId = Annotated[str, Offers("token")]
+SessionId = Annotated[str, Offers("session")]
+NamespaceName = Annotated[str, Offers("namespace")]
 HostPort = Annotated[str, Parameter(metavar="HOST:PORT")]
 Flag = bool
 KeyArgument = Annotated[Key, Meaning.KEY]

@@ -3,19 +3,22 @@
 The inputs are the words before the cursor and the typed part of the current word. zsh and fish split the line
 into words themselves, and quote the completions themselves. bash passes the raw line, and expects completions
 that are already quoted.
+
+cyclopts can write completion scripts, but they hold a copy of all commands, and so go stale with an upgrade.
+Installed scripts call ``quorate completion next`` instead, and cyclopts has no public call that answers it.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from quorate.ops.cli.app import GLOBAL_OPTIONS
-from quorate.ops.cli.common import CommonOptions
-from quorate.ops.cli.helptext import helps_of
-from quorate.ops.cli.program import App, Argument, Command, is_option, summary
+from quorate.ops.cli.common import DEFAULTS, CommonOptions
+from quorate.ops.cli.program import App, Argument, Command
 from quorate.primitives.registry import TYPES
 
 _COMMAND_FOLLOWS: Final = "-- "
@@ -60,7 +63,7 @@ def offer(program: App, words: Sequence[str], current: str) -> Offer:
         if word in GLOBAL_OPTIONS:
             rest += [word, *words[:1]]
             del words[:1]
-        elif is_option(word):
+        elif _is_option(word):
             rest.append(word)
         elif word not in app:
             return Offer()
@@ -77,13 +80,13 @@ def offer(program: App, words: Sequence[str], current: str) -> Offer:
         not completions.words
         and not completions.files
         and not completions.names_of
-        and not is_option(current)
+        and not _is_option(current)
     ):
         completions.words = [Word(name, app.describe_command(name)) for name in app]
     return completions
 
 
-def _placeholder_command(*, common: CommonOptions) -> None:
+def _placeholder_command(*, common: CommonOptions = DEFAULTS) -> None:
     """A command with only the common options. Completion uses it until the real command's name is typed."""
 
 
@@ -98,14 +101,14 @@ def _complete_in_command(command: Command, words: Sequence[str], current: str) -
             pending = None
         elif word == "--" and not is_verbatim:
             is_verbatim = True
-        elif is_verbatim or not is_option(word):
+        elif is_verbatim or not _is_option(word):
             position += 1
         else:
-            name, text = command.split(word)
+            name, sign, text = word.partition("=")
             option = command.options.get(name)
             if option is not None:
                 used_options.append(option)
-                if text is not None:
+                if sign:
                     completions.options[option.field] = text
                 elif not option.flag:
                     pending = option
@@ -114,9 +117,9 @@ def _complete_in_command(command: Command, words: Sequence[str], current: str) -
     elif is_verbatim or not current.startswith("-"):
         _add_arguments(completions, command, position, is_verbatim=is_verbatim)
     elif "=" in current:
-        name, _ = command.split(current)
+        name = current.partition("=")[0]
         if name in command.options:
-            completions.before = f"{current.partition('=')[0]}="
+            completions.before = f"{name}="
             _add_values(completions, command.options[name])
     else:
         completions.words = list(_option_names(command, used_options))
@@ -143,18 +146,16 @@ def _add_values(completions: Offer, argument: Argument) -> None:
 
 
 def _option_names(command: Command, used_options: Sequence[Argument]) -> Iterator[Word]:
-    helps = helps_of(command)
-    exclusive = {one.group for one in used_options if one.group.exclusive}
+    exclusive = [one.group for one in used_options if one.exclusive]
     for option in dict.fromkeys(command.options.values()):
         if (option not in used_options and option.group not in exclusive) or option.repeats:
-            yield Word(
-                max(option.names, key=len), helps.get(option.field, "").partition(". ")[0].removesuffix(".")
-            )
-    yield Word("--help", summary(_help))
+            yield Word(max(option.names, key=len), option.help.partition(". ")[0].removesuffix("."))
+    yield Word("--help", "Explain the command.")
 
 
-def _help() -> None:
-    """Explain the command."""
+def _is_option(word: str) -> bool:
+    """Whether a word looks like an option. Negative numbers and a lone ``-`` are not options."""
+    return re.match(r"-[^\d.]", word) is not None
 
 
 # --- bash -------------------------------------------------------------------------------------------------

@@ -1,13 +1,17 @@
-"""Suggestions for commands and options that do not exist."""
+"""Adds to cyclopts' errors what it cannot know: other tools' names for commands, and what to type instead."""
 
 from __future__ import annotations
 
 import shlex
 from collections.abc import Sequence
 from difflib import get_close_matches
+from itertools import pairwise
 from typing import Final
 
-from quorate.ops.cli.program import App, Command, UnknownOption, is_option
+import cyclopts
+
+from quorate.ops.cli.exits import one_line
+from quorate.ops.cli.program import App, Argument, Command
 from quorate.primitives.registry import TYPES
 
 _SYNONYMS: Final = (
@@ -30,90 +34,59 @@ _SYNONYMS: Final = (
 )
 """Groups of command names that mean the same, including the names that other tools use. Within a group,
 earlier names are suggested first."""
-_TYPE_GROUPS: Final = tuple(type_info.commands for type_info in TYPES)
-"""The names of the command groups of the primitive types."""
 _SHOWN_MAX: Final = 3
 NO_RESEAL: Final = "no longer exists, since nodes accept every edit of a state machine: remove it"
 
 
-def explain_unknown_command(program: App, app: App, path: str, word: str, rest: Sequence[str]) -> str:
+def explain_unknown_command(program: App, app: App, path: str, word: str) -> str:
     """Returns the error message, with suggestions, for a ``word`` that is not a command of ``app``. ``path``
     is the group's full name."""
-    if is_option(word):
+    if word.startswith("-"):
         return f"unknown option {word}; options come after a command, and {path} --help lists the commands"
-    usages = (
-        _suggest_top_level(program, path, word, rest)
-        if app is program
-        else _suggest_in_group(program, app, path, word)
-    )
-    if usages:
-        return f"there is no command {path} {word}; did you mean {', or '.join(usages)}?"
-    return f"there is no command {path} {word}; the commands are {', '.join(sorted(app))}"
+    meant = [word.lower(), *(name for line in _SYNONYMS if word.lower() in line for name in line)]
+    near = get_close_matches(word.lower(), list(app), 1, 0.7)
+    names = near or [name for name in meant if name in app][:1]
+    if app is program and not near:
+        groups = {group: program.open(group) for group in ("primitive", *(one.commands for one in TYPES))}
+        names = [f"{group} {name}" for name in meant for group in groups if name in groups[group]] or names
+    if not names:
+        return f"there is no command {path} {word}; the commands are {', '.join(sorted(app))}"
+    lines = [f"{path} {name}" for name in dict.fromkeys(names)][:_SHOWN_MAX]
+    return f"there is no command {path} {word}; did you mean {', or '.join(lines)}?"
 
 
-def _suggest_in_group(program: App, app: App, path: str, word: str) -> list[str]:
-    """Returns suggestions for an unknown command in a group. First looks for a similar command in that group
-    or in ``quorate primitive``. Failing that, looks for commands that have the group's name, since ``quorate
-    set A B`` may mean another type's ``set`` command."""
-    usages = [_usage(app, path, name) for name in _find_similar(app, word)[:1]]
-    if app.name in _TYPE_GROUPS:
-        if word in ("ls", "list"):
-            usages.append(f"{program.name} primitive ls --type {app.name}")
-        elif "delete" in (word, *_synonyms(word)):
-            usages.append(f"{program.name} primitive delete NAME")
-    return usages or _find_in_type_groups(program, app.name)
+def explain_mistake(command: Command, tokens: Sequence[str], error: cyclopts.CycloptsError) -> str:
+    """Returns the message for an error that cyclopts has found in ``tokens``."""
+    match error:
+        case cyclopts.UnknownOptionError(token=token):
+            return _explain_unknown_option(command, tokens, token)
+        case cyclopts.MissingArgumentError(keyword=str(name)):
+            value = dict(pairwise(tokens)).get(name, "--")
+            hint = "" if value == "--" else f"; if {value} is the value, write {name}={value}"
+            return f"{name} needs a value{hint}"
+        case cyclopts.MissingArgumentError(argument=cyclopts.Argument() as parsed):
+            missing = Argument(parsed).metavar if parsed.is_positional_only() else parsed.name
+            return f"{missing} is missing; usage: {command.usage}"
+        case cyclopts.UnusedCliTokensError(unused_tokens=[first, *_]):
+            return f"unexpected argument {first!r}; usage: {command.usage}"
+        case cyclopts.CoercionError(msg=str(reason), token=cyclopts.Token(keyword=name)):
+            return reason if name is None else f"invalid value for {name}: {reason}"
+    text = one_line(error)
+    return text[:1].lower() + text[1:]
 
 
-def _suggest_top_level(program: App, path: str, word: str, rest: Sequence[str]) -> list[str]:
-    """Returns suggestions for an unknown first word: a similar top-level command, or a command of some
-    group."""
-    near = get_close_matches(word, list(program), 1, 0.7)
-    if near:
-        return [shlex.join([path, near[0], *rest])]
-    usages = _find_in_type_groups(program, word)
-    if not usages:
-        usages = [
-            f"{path} {name}" for name in _synonyms(word) if name in program and name not in _TYPE_GROUPS
-        ]
-    by_synonym = (_find_in_type_groups(program, name) for name in _synonyms(word))
-    return usages or next((candidates for candidates in by_synonym if candidates), [])
-
-
-def _find_in_type_groups(program: App, word: str) -> list[str]:
-    """Searches the command groups of all primitive types for commands named ``word``. Returns the usage lines
-    of the first few."""
-    groups = [(f"{program.name} {name}", program.open(name)) for name in ("primitive", *_TYPE_GROUPS)]
-    return [_usage(group, name, word) for name, group in groups if word in group][:_SHOWN_MAX]
-
-
-def _synonyms(word: str) -> list[str]:
-    word = word.lower()
-    return list(dict.fromkeys(name for line in _SYNONYMS if word in line for name in line if name != word))
-
-
-def _find_similar(app: App, word: str) -> list[str]:
-    """Returns the commands of ``app`` that resemble ``word``. Similar spellings come first, and synonyms
-    after them."""
-    near = get_close_matches(word.lower(), list(app), 1, 0.75)
-    return [*near, *(name for name in _synonyms(word) if name in app)]
-
-
-def _usage(app: App, path: str, name: str) -> str:
-    target = app.open(name)
-    return f"{path} {name} COMMAND" if isinstance(target, App) else Command(target, f"{path} {name}").usage
-
-
-def explain_unknown_option(error: UnknownOption) -> str:
-    """Returns the error message for an unknown option. The message may suggest a similar option, or putting
-    ``--`` before a value that starts with a dash."""
-    if error.name == "--reseal":
+def _explain_unknown_option(command: Command, tokens: Sequence[str], token: cyclopts.Token) -> str:
+    name = (token.keyword or token.value).partition("=")[0]
+    if "--" in tokens and not any(one.startswith(name) for one in tokens[: tokens.index("--")]):
+        return f"unexpected argument {name!r}; usage: {command.usage}"
+    if name == "--reseal":
         return f"--reseal {NO_RESEAL}"
-    command = error.command
-    text = f"unknown option {error.name}"
-    near = get_close_matches(error.name, list(command.options), 1, 0.6)
-    if near and error.name.startswith("--"):
+    text = f"unknown option {name}"
+    near = get_close_matches(name, list(command.options), 1, 0.6)
+    if near and name.startswith("--"):
         text += f"; did you mean {near[0]}?"
-    if len(error.typed) < len(command.arguments) or any(one.many for one in command.arguments):
-        line = shlex.join([*error.typed, "--", *(token for token in error.rest if token != "--")])
+    if token.keyword is None and token.value in tokens:  # It stands where an argument could.
+        place = tokens.index(token.value)
+        line = shlex.join([*tokens[:place], "--", *(one for one in tokens[place:] if one != "--")])
         text += f"; put -- before a value that begins with a dash: {command.path} {line}"
     return text

@@ -20,12 +20,11 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from quorate.ops.cli.app import build
-from quorate.ops.cli.helptext import default_of, helps_of, read_doc
 from quorate.ops.cli.program import App, Argument, Command
+from quorate.ops.commands.cluster.start import serve
 from quorate.ops.generators.help_markdown import help_to_paragraphs, mark_literals, wrap_markdown
 from quorate.ops.generators.model import REFERENCE, ROOT, Unsupported
 from quorate.ops.generators.page_text import relativize_links, slug
-from quorate.ops.nodes.options import Options
 from quorate.primitives.registry import TYPES
 
 USAGE_WIDTH: Final = 88
@@ -163,19 +162,22 @@ def command_section(words: str, notes: dict[str, list[str]]) -> Iterator[str]:
 
 def describe_command(command: Command) -> Iterator[str]:
     """Yields the paragraphs with a command's usage, help text and options."""
-    helps = helps_of(command)
-    options = [one for one in dict.fromkeys(command.options.values()) if not is_setting(command, one)]
-    shared_by_option = {one: shared_items().get(format_item(one, helps)) for one in options}
+    options = [
+        one
+        for one in dict.fromkeys(command.options.values())
+        if not (one.bundle and command.function is serve)
+    ]
+    shared_by_option = {one: shared_items().get(format_item(one)) for one in options}
     unlisted = {
         one for one in options if shared_by_option[one] and (one.bundle or one.names[0] in OMITTED_FROM_USAGE)
     }
     yield f"```sh\n{format_usage(command, [one for one in options if one not in unlisted])}\n```"
-    yield from help_to_paragraphs(read_doc(command.function.__doc__ or "")[0])
-    if Options in command.bundles.values():
+    yield from help_to_paragraphs(command.description)
+    if command.function is serve:
         yield SETTINGS
-    arguments = [one for one in command.arguments if not is_obvious(command, one, helps)]
+    arguments = [one for one in command.arguments if not is_obvious(command, one)]
     if specific := [*arguments, *(one for one in options if not shared_by_option[one])]:
-        yield "\n".join(format_item(one, helps) for one in specific)
+        yield "\n".join(format_item(one) for one in specific)
     links = []
     for shared in SHARED:
         names = [f"`{one.names[0]}`" for one in options if shared_by_option[one] is shared]
@@ -187,29 +189,25 @@ def describe_command(command: Command) -> Iterator[str]:
         yield wrap_markdown(" ".join(links))
 
 
-def is_setting(command: Command, option: Argument) -> bool:
-    """Whether the settings page documents this option."""
-    return option.bundle is not None and command.bundles[option.bundle] is Options
-
-
-def is_obvious(command: Command, argument: Argument, helps: Mapping[str, str]) -> bool:
+def is_obvious(command: Command, argument: Argument) -> bool:
     """Whether the page can omit an argument's help, because the section on options for primitives already
     explains the argument."""
     if all(found.commands != command.path.split()[1] for found in TYPES):
         return False
-    return argument.field == "name" or (argument.field, helps.get(argument.field)) in obvious_helps()
+    return argument.field == "name" or (argument.field, argument.help) in obvious_helps()
 
 
 @cache
 def obvious_helps() -> set[tuple[str, str]]:
     return {
-        (field, helps_of(command_of(words))[field])
+        (one.field, one.help)
         for words, fields in OBVIOUS_ARGUMENTS.items()
-        for field in fields
+        for one in command_of(words).arguments
+        if one.field in fields
     }
 
 
-def format_item(argument: Argument, helps: Mapping[str, str]) -> str:
+def format_item(argument: Argument) -> str:
     """Formats an argument or option, with its help and default, as a Markdown list item."""
     if argument.positional:
         name = f"`{argument.usage.strip('[]')}`"
@@ -218,10 +216,10 @@ def format_item(argument: Argument, helps: Mapping[str, str]) -> str:
         name = ", ".join(
             f"`{form}`" for form in (*others, last if argument.flag else f"{last} {argument.metavar}")
         )
-    text = mark_literals(helps.get(argument.field, ""))
+    text = mark_literals(argument.help)
     if not text:
         raise Unsupported(f"{name} has no help; describe `{argument.field}` in the docstring of its command")
-    default = default_of(argument)
+    default = argument.default
     return wrap_markdown(f"- {name}: {text}{f' Default: `{default}`.' if default else ''}", "  ")
 
 
@@ -237,8 +235,7 @@ def shared_items() -> dict[str, SharedOptions]:
     for shared in SHARED:
         for words, names in shared.samples.items():
             command = command_of(words)
-            helps = helps_of(command)
-            items |= {format_item(command.options[name], helps): shared for name in names.split()}
+            items |= {format_item(command.options[name]): shared for name in names.split()}
     return items
 
 
@@ -247,7 +244,7 @@ def format_usage(command: Command, options: list[Argument]) -> str:
     ``USAGE_WIDTH``."""
     arguments = [one.usage for one in command.arguments]
     trailing_command = [arguments.pop()] if arguments and arguments[-1].startswith("-- ") else []
-    settings = ["[SETTINGS]"] if Options in command.bundles.values() else []
+    settings = ["[SETTINGS]"] if command.function is serve else []
     lines = [command.path]
     for word in (*arguments, *settings, *usage_options(options), *trailing_command):
         if len(lines[-1]) + len(word) >= USAGE_WIDTH:
@@ -267,5 +264,5 @@ def usage_options(options: list[Argument]) -> Iterator[str]:
             text = (
                 option.names[0] if option.flag else f"{option.usage} ..." if option.repeats else option.usage
             )
-            optional.setdefault(option.group if option.group.exclusive else option, []).append(text)
+            optional.setdefault(option.group if option.exclusive else option, []).append(text)
     yield from (f"[{' | '.join(choices)}]" for choices in optional.values())

@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Final
 
 from quorate.ops.cli import contexts, tracing
-from quorate.ops.cli.helptext import helps_of
 from quorate.ops.cli.program import Argument, Command
 from quorate.ops.commands.cluster.start import serve
 from quorate.ops.commands.tools import completion
@@ -68,7 +67,6 @@ _HELP_AND_DEFAULT: Final = re.compile(r"(.*?)(?: (Default: .*|Required.*)\.)?")
 
 def files() -> dict[Path, str]:
     command = Command(serve, "serve")
-    helps = helps_of(command)
     options = {one.field: one for one in command.options.values()}
     sections = split_into_sections({name: options[name] for name in (*DECLARED_OPTIONS, *options)}, SECTIONS)
     contents = (
@@ -78,7 +76,7 @@ def files() -> dict[Path, str]:
     parts = [HEAD, bullets(contents)]
     for title, section_options in sections.items():
         parts += [f"## {title}", paragraph(GUIDES.get(title, ""))]
-        parts += [part for one in section_options for part in setting_entry(one, helps.get(one.field, ""))]
+        parts += [part for one in section_options for part in setting_entry(one)]
     return {REFERENCE / "settings.generated.md": page("ops/nodes/options.py", *parts, *environment_section())}
 
 
@@ -86,9 +84,9 @@ def link_to_setting(option: Argument) -> str:
     return f"[`{flag_of(option.field)}`](#{flag_of(option.field)})"
 
 
-def setting_entry(option: Argument, help: str) -> Iterator[str]:
+def setting_entry(option: Argument) -> Iterator[str]:
     """Yields the paragraphs about one setting. The last sentence of its help may state the default."""
-    match = _HELP_AND_DEFAULT.fullmatch(flags_as_code(help))
+    match = _HELP_AND_DEFAULT.fullmatch(flags_as_code(option.help))
     assert match is not None
     key, declared = flag_of(option.field), DECLARED_OPTIONS.get(option.field)
     flag = f"`--{key}`" if option.flag else f"`--{key} {option.metavar}`"

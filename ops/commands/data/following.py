@@ -12,10 +12,11 @@ from typing import Annotated, Any, Final
 
 import trio
 
-from quorate.ops.cli.arguments import Flag, KeyArgument, Positive, Prefix, Revision, read_by
+from quorate.ops.cli.arguments import Flag, KeyArgument, Positive, Prefix, Revision
 from quorate.ops.cli.common import DEFAULTS, CommonOptions, cancel_on_signal
 from quorate.ops.cli.exits import CONDITION, DONE, INTERRUPTED, UsageError
 from quorate.ops.cli.output import Live, LiveWriter, Row, print_position
+from quorate.ops.cli.program import read_by
 from quorate.ops.cli.tables import printable
 from quorate.ops.cli.values import parse_position, show
 from quorate.ops.commands.data.typed import Commands

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 from quorate.ops.cli.arguments import Flag, GlobalFormat, Whole
 from quorate.ops.cli.exits import DONE, UsageError
 from quorate.ops.cli.output import Format, write_record
-from quorate.ops.cli.program import App, Parameter
+from quorate.ops.cli.program import App, Parameter, repeated
 
 if TYPE_CHECKING:
     from quorate.ops.nodes.issuing import IssuedCertificate
@@ -70,7 +70,7 @@ def node(
     name: str,
     /,
     *,
-    host: Annotated[Sequence[str], Parameter(metavar="HOST", read=str, repeats=True)] = (),
+    host: Annotated[Sequence[str], repeated(str, "HOST")] = (),
     directory: Folder = DIRECTORY,
     days: Whole = DAYS,
     force: Flag = False,

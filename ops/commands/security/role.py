@@ -13,19 +13,21 @@ from __future__ import annotations
 from functools import partial
 from typing import Annotated, Final, Literal
 
+from cyclopts import Group
+
 from quorate.ops.cli.access_lists import fetch_access_rows
 from quorate.ops.cli.arguments import NON_EMPTY, RoleName
 from quorate.ops.cli.common import DEFAULTS, CommonOptions, administer
 from quorate.ops.cli.exits import DONE, done_if, notice
 from quorate.ops.cli.output import Answer, Column, write_result, write_rows
-from quorate.ops.cli.program import App, Group, Parameter
+from quorate.ops.cli.program import App, Parameter, at_most_one
 from quorate.ops.commands.cluster.waits import changing, reading
 from quorate.primitives.wire.together import SEPARATOR, format_name
 from quorate.router.wire.answers import RoleRight
 
 app: Final = App("role", help="Roles: what users may read, write and administer.")
 
-_NAME_OPTIONS: Final = Group("Names", help="at most one", exclusive=True, sort_key=10)
+_NAME_OPTIONS: Final = Group("Names", help="at most one", validator=at_most_one, sort_key=10)
 
 
 def _format_namespace(namespace: str | None) -> str:

@@ -27,7 +27,7 @@ from quorate.bench.load.runs.results import Run, Shape, read_run, save_json
 from quorate.bench.load.runs.shapes import describe_loads
 from quorate.bench.load.runs.summary import format_figure, print_summary
 from quorate.bench.load.targets.capacity import describe_searches
-from quorate.ops.cli.arguments import Flag, GlobalFormat, OutputFile, read_by
+from quorate.ops.cli.arguments import Flag, GlobalFormat, OutputFile
 from quorate.ops.cli.exits import DONE, FAILED, USAGE, Failure, UsageError, notice, one_line
 from quorate.ops.cli.output import (
     Column,
@@ -38,7 +38,7 @@ from quorate.ops.cli.output import (
     write_line,
     write_rows,
 )
-from quorate.ops.cli.program import Parameter
+from quorate.ops.cli.program import Parameter, read_by
 from quorate.ops.cli.progress import Progress
 from quorate.ops.cli.tables import printable
 from quorate.router.extras import format_install_hint

@@ -48,12 +48,11 @@ from quorate.ops.cli.arguments import (
     Seconds,
     Whole,
     Words,
-    read_by,
 )
 from quorate.ops.cli.common import CommonOptions
 from quorate.ops.cli.exits import DONE, FAILED, Failure, UsageError, notice, one_line, reported_as
 from quorate.ops.cli.output import check_writable
-from quorate.ops.cli.program import Parameter
+from quorate.ops.cli.program import Parameter, read_by
 from quorate.ops.cli.progress import Progress
 from quorate.ops.cli.signals import handle_signals
 from quorate.ops.cli.tables import printable

@@ -34,9 +34,10 @@ from quorate.bench.verify.world.outcomes import Outcome, play, play_many
 from quorate.bench.verify.world.seedfile import SeedFile, SeedFileError, decode
 from quorate.bench.verify.world.setting import POSTGRES, Setting, filter_tolerated_faults, repeat_command
 from quorate.bench.verify.world.shrinking import shrink
-from quorate.ops.cli.arguments import Flag, FormatOption, Numbers, Positive, read_by
+from quorate.ops.cli.arguments import Flag, FormatOption, Numbers, Positive
 from quorate.ops.cli.exits import DONE, FAILED, INTERRUPTED, Failure, UsageError, notice, reported_as
 from quorate.ops.cli.output import Format, Row, Rows, write_result
+from quorate.ops.cli.program import read_by
 from quorate.ops.cli.progress import Progress
 from quorate.ops.cli.values import parse_whole
 from quorate.primitives.version import VERSION

@@ -61,7 +61,10 @@ def test_no_command_takes_an_empty_option_for_everything(capsys: pytest.CaptureF
             is_removal = option == "--prefix" and command.path.endswith(REMOVALS)
             has_value = option in command.options and not command.options[option].flag
             if has_value and command.path not in OTHERS and not is_removal:
-                needed = ["x" for argument in command.arguments if argument.required]
+                needed = [(*argument.choices, "1")[0] for argument in command.arguments if argument.required]
+                needed += [
+                    f"{name}=1" for name, one in command.options.items() if one.required and name != option
+                ]
                 assert run([*command.path.split(), *needed, option, ""]) == 2, (command.path, option)
                 error = capsys.readouterr().err
                 assert f"invalid value for {option}: an empty" in error and "leave" in error

@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from quorate.ops.cli.helptext import helps_of
 from quorate.ops.cli.program import Command
 from quorate.ops.commands.cluster import start
 from quorate.ops.nodes import config, replica
@@ -21,6 +20,11 @@ from quorate.ops.nodes.options import DECLARED_OPTIONS, Options, as_flags, flag_
 from quorate.ops.nodes.replica import ReplicaConfig, load_config
 from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.runtime.process.config import EtcdSettings, NodeConfig
+
+
+def helps_of(command: Command) -> dict[str, str]:
+    return {one.field: one.help for one in command.parameters}
+
 
 SERVE = Command(start.serve, "serve")
 HELPS = helps_of(SERVE)

@@ -50,12 +50,16 @@ def test_a_global_option_needs_its_value() -> None:
 @pytest.mark.parametrize(
     ("tokens", "words"),
     [
-        ("mapp get a b", "there is no command quorate mapp; did you mean quorate map get a b?"),
-        ("map gett a b", "there is no command quorate map gett; did you mean quorate map get NAME KEY?"),
+        ("mapp get a b", "there is no command quorate mapp; did you mean quorate map?"),
+        ("map gett a b", "there is no command quorate map gett; did you mean quorate map get?"),
         ("map get a", "KEY is missing; usage: quorate map get NAME KEY"),
         ("map get a b c", "unexpected argument 'c'; usage: quorate map get NAME KEY"),
+        ("map get a b -- -c", "unexpected argument '-c'; usage: quorate map get NAME KEY"),
+        ("slot move 1 2 3", "unexpected argument '3'"),
+        ("map get a b --wait 1 --wait 2", "--wait specified multiple times"),
+        ("map put a b c --no-prev", "unknown option --no-prev"),
         ("map get a b --tiemout 3", "unknown option --tiemout; did you mean --timeout?"),
-        ("map get a b -w xml", "invalid value 'xml' for -w; choose from table, json"),
+        ("map get a b -w xml", 'invalid value "xml" for -w. Choose from: "table", "json"'),
         ("map get a b --timeout soon", "'soon' is not a duration"),
         ("map put a b c --if-absent --if-revision 3", "--if-revision cannot be used together"),
         ("map put a b c --ttl 0", "'0' is not a duration above 0"),
@@ -73,21 +77,22 @@ def test_a_global_option_needs_its_value() -> None:
         ("serve --name n1", "--data is missing"),
         ("serve --reseal Orders:1", "--reseal no longer exists"),
         ("serve --reseal=all", "of a state machine: remove it"),
+        ("serve --cluster.n1 h:1", "unknown option --cluster.n1"),
         ("serve --http 127.0.0.1:1", "unknown option --http"),
         ("dev --nodes 0", "--nodes 0: expected a number from 1 to 9"),
         ("dev --replicas 4", "--replicas 4: expected a number from 1 to 3"),
         ("map get a b -w", "-w needs a value"),
         ("map put a b -param", "begins with a dash: quorate map put a b -- -param"),
         ("map put a b c --if-value -x", "if -x is the value, write --if-value=-x"),
-        ("map ls", "quorate map items NAME, or quorate primitive ls --type map?"),
-        ("map delete a b", "did you mean quorate map remove NAME KEY"),
-        ("map rm a b", "did you mean quorate map remove NAME KEY"),
-        ("get a b", "did you mean quorate map get NAME KEY, or quorate counter get NAME"),
-        ("put a b c", "did you mean quorate map put NAME KEY VALUE"),
-        ("ls", "did you mean quorate primitive ls [PREFIX]?"),
-        ("push a b", "did you mean quorate queue offer NAME VALUE [VALUE...]?"),
-        ("lock acquire a", "did you mean quorate lock run NAME -- COMMAND ...?"),
-        ("set a b", "quorate value set NAME VALUE"),
+        ("map ls", "did you mean quorate map items?"),
+        ("map delete a b", "did you mean quorate map remove?"),
+        ("map rm a b", "did you mean quorate map remove?"),
+        ("get a b", "did you mean quorate map get, or quorate counter get"),
+        ("put a b c", "did you mean quorate map put"),
+        ("ls", "did you mean quorate primitive ls"),
+        ("push a b", "did you mean quorate queue offer"),
+        ("lock acquire a", "did you mean quorate lock run?"),
+        ("set a b", "the commands are add, "),
     ],
 )
 def test_a_usage_error_is_one_line_and_code_2(
@@ -191,6 +196,7 @@ def test_version_tells_whether_the_core_is_compiled(capsys: pytest.CaptureFixtur
 
 def test_a_short_command_loads_only_what_a_client_needs() -> None:
     others = "rocksdict quorate.shards quorate.bench rich structlog msgspec difflib importlib.metadata"
+    others += " docstring_parser"
     source = (
         "import sys; before = set(sys.modules); import quorate.ops.cli.app; "
         "quorate.ops.cli.app.run(['map', 'get', 'm', 'k', '--url', 'quorate://127.0.0.1:1']); "

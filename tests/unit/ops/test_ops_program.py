@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import inspect
 import shlex
 from collections.abc import Iterator
+from typing import Any, Literal, get_origin
 
 import pytest
 
@@ -28,7 +30,7 @@ def program() -> Program:
         ("map put m -- k --prev", ["m", "k", "--prev"], {}),
         ("map put m k -", ["m", "k", "-"], {}),
         ("queue offer q a --capacity 3 b", ["q", "a", "b"], {"capacity": 3}),
-        ("counter add c", ["c"], {}),
+        ("counter add c", ["c", "1"], {}),
         ("lock run n --grace 3s -- ls -l --grace 4s", ["n", "ls", "-l", "--grace", "4s"], {"grace": 3.0}),
         ("bench report a b -o=x", ["a", "b"], {"output": "x"}),
         ("bench report a b -ox", ["a", "b"], {"output": "x"}),
@@ -40,9 +42,8 @@ def test_options_stand_anywhere_before_two_dashes(
     found, _, rest = program.find(shlex.split(line))
     assert isinstance(found, Command)
     arguments, options = found.bind(rest)
-    options.pop("common", None)
     assert [str(one) for one in arguments] == given
-    assert {name: str(one) if name == "output" else one for name, one in options.items()} == named
+    assert {name: str(options[name]) if name == "output" else options[name] for name in named} == named
 
 
 def test_options_of_a_bundle_arrive_as_one_object(program: Program) -> None:
@@ -56,6 +57,20 @@ def test_tokens_after_two_dashes_are_verbatim(program: Program) -> None:
     found, _, rest = program.find(["map", "put", "--", "m", "@k", "@v"])
     assert isinstance(found, Command)
     assert [type(one) for one in found.bind(rest)[0]] == [str, Verbatim, Verbatim]
+
+
+@pytest.mark.parametrize("text", ["none", "null", "true", "007", "", '["a"]', '{"a": 1}', "__complete"])
+def test_text_stays_text(program: Program, text: str) -> None:
+    def bind(*words: str) -> tuple[tuple[Any, ...], dict[str, Any]]:
+        found, _, rest = program.find(words)
+        assert isinstance(found, Command)
+        return found.bind(rest)
+
+    arguments, named = bind("map", "put", text, text, text, "--together", text, "--if-value", text)
+    assert (*arguments, named["common"].together, named["if_value"]) == (text,) * 5
+    assert bind("lock", "run", "n", "--also", text)[1]["also"] == (text,)
+    options = bind("serve", "--cluster", text, "--label", text, "--grow-after", text)[1]["options"]
+    assert (options.cluster, options.label, options.grow_after) == (text, (text,), text)
 
 
 def commands(app: App, path: str) -> Iterator[tuple[str, App | Command]]:
@@ -76,4 +91,19 @@ def test_every_command_names_and_explains_each_of_its_arguments_and_options(prog
         assert max(map(len, text.splitlines())) <= 100, path
         if isinstance(found, Command):
             for one in [*found.arguments, *found.options.values()]:
-                assert (one.metavar if one.positional else one.names[0]) in text.partition("\n\n")[2], path
+                label = one.metavar.removeprefix("-- ") if one.positional else one.names[0]
+                assert label in text.partition("\n\n")[2], path
+                assert one.help and one.help.split()[-1] in text, (path, label)
+
+
+def test_each_argument_takes_one_word_and_has_no_option(program: Program) -> None:
+    for path, found in commands(program, "quorate"):
+        if isinstance(found, Command):
+            for declared in inspect.signature(found.function).parameters.values():
+                assert declared.kind is not declared.POSITIONAL_OR_KEYWORD, (
+                    f"{path}: put / after the arguments"
+                )
+            # cyclopts gives all spare words to an argument whose type is a collection.
+            assert not [
+                one.field for one in found.arguments if get_origin(one.type) not in (None, Literal)
+            ], path

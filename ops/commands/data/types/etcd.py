@@ -23,10 +23,11 @@ import re
 from collections.abc import AsyncGenerator, AsyncIterator
 from typing import Annotated, Final
 
-from quorate.ops.cli.arguments import NON_EMPTY, Condition, Flag, Positive, Revision, read_by
+from quorate.ops.cli.arguments import NON_EMPTY, Condition, Flag, Positive, Revision
 from quorate.ops.cli.common import DEFAULTS, CommonOptions
 from quorate.ops.cli.exits import DONE, NOT_FOUND, UsageError
 from quorate.ops.cli.output import Answer, Live, Row, Rows, answer_with, met
+from quorate.ops.cli.program import read_by
 from quorate.ops.cli.tables import printable
 from quorate.ops.commands.data.following import follow
 from quorate.ops.commands.data.typed import Commands, declare_compact

@@ -76,7 +76,7 @@ from typing import Annotated, Final
 from quorate.ops.cli.arguments import CommandLine, Flag, Seconds
 from quorate.ops.cli.common import NAMING, Naming
 from quorate.ops.cli.output import Answer, answer_with
-from quorate.ops.cli.program import Parameter
+from quorate.ops.cli.program import repeated
 from quorate.ops.commands.data.typed import Commands
 from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, Job, make_hold, run_holding
 from quorate.primitives.handles.grace import GRACE_S
@@ -94,7 +94,7 @@ def run(
     name: str,
     /,
     *command: CommandLine,
-    also: Annotated[Sequence[str], Parameter(metavar="NAME", read=str, repeats=True)] = (),
+    also: Annotated[Sequence[str], repeated(str, "NAME")] = (),
     delay: Seconds | None = None,
     no_wait: Flag = False,
     session_timeout: Seconds = SESSION_TIMEOUT_S,

@@ -23,10 +23,11 @@ from typing import Annotated, Any, Final
 
 import trio
 
-from quorate.ops.cli.arguments import Flag, Positive, Revision, ValueArgument, Whole, read_by
+from quorate.ops.cli.arguments import Flag, Positive, Revision, ValueArgument, Whole
 from quorate.ops.cli.common import DEFAULTS, CommonOptions
 from quorate.ops.cli.exits import UsageError, notice
 from quorate.ops.cli.output import Answer, Live, LiveWriter, Row, Rows, first
+from quorate.ops.cli.program import read_by
 from quorate.ops.cli.tables import printable
 from quorate.ops.cli.values import parse_seconds, parse_whole, show
 from quorate.ops.commands.data.following import consume_rows, declare_watch

@@ -68,10 +68,10 @@ from quorate.ops.cli.arguments import (
     Seconds,
     ValueArgument,
     Whole,
-    read_by,
 )
 from quorate.ops.cli.exits import CONDITION, NOT_FOUND, UsageError
 from quorate.ops.cli.output import Answer, Row, Rows, answer_with, first, met
+from quorate.ops.cli.program import read_by
 from quorate.ops.cli.values import parse_seconds, show, show_seconds
 from quorate.ops.commands.data.following import declare_watch
 from quorate.ops.commands.data.typed import PARTITION_OPTIONS, Commands, declare_contents

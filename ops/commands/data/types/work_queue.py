@@ -58,10 +58,11 @@ from dataclasses import asdict
 from functools import partial
 from typing import Annotated, Any, Final, cast
 
-from quorate.ops.cli.arguments import CommandLine, Flag, Positive, Seconds, ValueArgument, Whole, read_by
+from quorate.ops.cli.arguments import CommandLine, Flag, Positive, Seconds, ValueArgument, Whole
 from quorate.ops.cli.common import NAMING, Naming
 from quorate.ops.cli.exits import Failure, UsageError, notice
 from quorate.ops.cli.output import Answer, Column, Columns, Rows, answer_with, first
+from quorate.ops.cli.program import read_by
 from quorate.ops.cli.values import parse_whole, show
 from quorate.ops.commands.data.following import declare_watch
 from quorate.ops.commands.data.typed import Commands, Option, declare_size, usage_errors
