@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -11,6 +10,7 @@ from quorate.ops.backups.archive import BackupDamaged
 from quorate.ops.backups.restoring import Summary, find_newest, restore
 from quorate.ops.cli.directory_owner import become_owner
 from quorate.ops.cli.exits import Failure, notice
+from quorate.ops.cli.values import format_utc
 from quorate.ops.nodes.options import check_node_name
 from quorate.shards.node.offline.restoring import Restored, RestoreOptions
 
@@ -46,7 +46,7 @@ def _reporting_damage() -> Iterator[None]:
 
 def warn_of_old_grants(summary: Summary, restored: Restored, data: Path | None) -> None:
     """Tells the user which leases and tokens are valid again. ``data`` is None for a database."""
-    saved_at = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(summary.time))
+    saved_at = format_utc(summary.time)
     if restored.etcd:
         notice(
             "etcd's leases of up to 5 minutes, or up to --lock-wait, are revoked; "

@@ -21,7 +21,6 @@ from pathlib import Path
 from typing import Any, Final
 
 from quorate.ops.cli.exits import NOT_FOUND, Failure, UsageError
-from quorate.shards.storage.store.atomic_files import write_atomically
 
 VARIABLE: Final = "QUORATE_CONTEXT"
 _NAME_PATTERN: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
@@ -144,7 +143,10 @@ def edit_contexts() -> Iterator[Contexts]:
 
 
 def _save(path: Path, contexts: Contexts) -> None:
-    import tomli_w  # Every command reads this file, but few write it.
+    # Imported late, because every command reads the file, and few write it.
+    import tomli_w
+
+    from quorate.shards.storage.store.atomic_files import write_atomically
 
     named = {
         context.name: {

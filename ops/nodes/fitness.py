@@ -18,6 +18,7 @@ from pathlib import Path
 from tempfile import TemporaryFile
 from typing import Final, Literal, NamedTuple
 
+from quorate.ops.cli.values import show_bytes
 from quorate.shards.runtime.process import interpreter
 
 Verdict = Literal["fit", "weak", "unfit"]
@@ -150,11 +151,11 @@ def _findings(host: Measurements, groups: int) -> Iterator[Finding]:
     needed_bytes = (groups + 1) * LOG_BYTES
     yield rate_value(
         "free space",
-        _format_bytes(host.space),
+        show_bytes(host.space),
         -host.space,
         weak=-needed_bytes,
         unfit=-SPACE_UNFIT,
-        reason=f"{groups} groups may need {_format_bytes(needed_bytes)} for their logs alone",
+        reason=f"{groups} groups may need {show_bytes(needed_bytes)} for their logs alone",
     )
     yield rate_value(
         "pauses",
@@ -184,7 +185,7 @@ def _findings(host: Measurements, groups: int) -> Iterator[Finding]:
     yield _rate_python_build(host.python_build)
     yield rate_value(
         "memory",
-        "unknown" if host.memory == math.inf else _format_bytes(host.memory),
+        "unknown" if host.memory == math.inf else show_bytes(host.memory),
         -host.memory,
         weak=-MEMORY_WEAK,
         unfit=-MEMORY_UNFIT,
@@ -259,10 +260,6 @@ def _rate_python_build(python_build: str) -> Finding:
     if python_build == interpreter.NOT_OPTIMIZED:
         return Finding("python build", python_build, "weak", interpreter.REMEDY)
     return Finding("python build", python_build, "fit", "")
-
-
-def _format_bytes(count: float) -> str:
-    return f"{count / (1 << 30):.1f} GiB" if count >= 1 << 30 else f"{count / (1 << 20):.0f} MiB"
 
 
 # --- Measuring --------------------------------------------------------------------------------------------

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import math
 import os
-import platform
 import sys
 from collections.abc import AsyncIterator, Callable, Generator
 from concurrent.futures import Future
@@ -143,7 +142,9 @@ def _check(probe: Callable[[], bool], capability: str, remedy: str, package: str
             return
     except Exception as error:
         cause = error
-    from importlib.metadata import PackageNotFoundError, version  # Imported here because it is slow to load.
+    # Imported here because they are slow to load.
+    import platform
+    from importlib.metadata import PackageNotFoundError, version
 
     runtime = f"{platform.python_implementation()} {platform.python_version()}"
     if package is not None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Sequence
 from typing import Final
 
@@ -24,11 +23,6 @@ def milliseconds(value: float | None) -> str:
 def size(count: int | None) -> str:
     """Formats a number of bytes for a table cell. None becomes a dash."""
     return "-" if count is None else show_bytes(count)
-
-
-def format_utc(since_1970_s: float | None) -> str:
-    """Formats a Unix time as date and time in UTC, or a dash for None."""
-    return "-" if since_1970_s is None else time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(since_1970_s))
 
 
 RELEASE: Final = (Column("release", lambda release: release or "-"), Column("level", title="max level"))

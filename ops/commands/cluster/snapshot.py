@@ -33,7 +33,7 @@ from quorate.ops.cli.exits import Failure, UsageError, notice, reported_as
 from quorate.ops.cli.output import Answer, Row, write_result
 from quorate.ops.cli.program import App
 from quorate.ops.cli.progress import Progress
-from quorate.ops.commands.cluster.columns import format_utc
+from quorate.ops.cli.values import format_utc, show_bytes
 from quorate.ops.commands.cluster.waits import waiting
 from quorate.ops.nodes.database import DatabaseUrl, Schema, directory_or_database
 from quorate.ops.nodes.options import GROUPS_MAX, OrderingName, format_etcd_flags
@@ -44,16 +44,6 @@ if TYPE_CHECKING:
     from quorate.ops.backups.restoring import Summary
 
 app: Final = App("snapshot", help="Backups of the whole cluster: save, verify, restore.")
-
-
-def _format_size(size: int) -> str:
-    """Formats a number of bytes in a human-readable unit, such as "1.5 MiB"."""
-    number = float(size)
-    for unit in ("bytes", "KiB", "MiB", "GiB"):
-        if number < 1024:
-            return f"{number:.3g} {unit}" if number < 1000 else f"{number:.0f} {unit}"
-        number /= 1024
-    return f"{number:.4g} TiB"
 
 
 @app.command
@@ -98,8 +88,8 @@ async def save(
         "written": backup.written,
     }
     summary_line = (
-        f"{backup.path}: {backup.groups} groups, {_format_size(backup.size)}; "
-        f"wrote {_format_size(backup.written)}"
+        f"{backup.path}: {backup.groups} groups, {show_bytes(backup.size)}; "
+        f"wrote {show_bytes(backup.written)}"
     )
     return await write_result(common.write, Answer(record, summary_line))
 
@@ -212,5 +202,5 @@ def _summary_row(summary: Summary) -> Row:
 def _format_summary(summary: Summary) -> str:
     return (
         f"{summary.path}: cluster {summary.cluster}, saved {format_utc(summary.time)}, "
-        f"{summary.groups} groups, {summary.entries} entries, {_format_size(summary.size)}"
+        f"{summary.groups} groups, {summary.entries} entries, {show_bytes(summary.size)}"
     )

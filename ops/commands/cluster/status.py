@@ -41,8 +41,8 @@ from quorate.ops.cli.common import DEFAULTS, CommonOptions, retry_until_final, w
 from quorate.ops.cli.exits import DONE, FAILED, UNAVAILABLE, Failure, notice
 from quorate.ops.cli.output import Column, Columns, Format, Row, write_answer, write_line, write_rows
 from quorate.ops.cli.tables import printable
-from quorate.ops.cli.values import show_bytes
-from quorate.ops.commands.cluster.columns import RELEASE, database_tables, format_utc, seconds
+from quorate.ops.cli.values import format_utc, show_bytes
+from quorate.ops.commands.cluster.columns import RELEASE, database_tables, seconds
 from quorate.ops.commands.cluster.condition import (
     SLOW,
     WAITING,
