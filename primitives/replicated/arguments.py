@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any, Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.replicated.machine import Result
 from quorate.primitives.wire.limits import ENCODED_KEY_BYTES_MAX, PAGE_ROWS_MAX, VALUE_BYTES_MAX
+from quorate.primitives.wire.operations import Result
 
 CONDITION: Final[Result] = (Code.CONDITION, b"")
 PENDING: Final[Result] = (Code.PENDING, b"")

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from quorate.primitives.levels import LEVEL_OF_WHOLE_READS
 from quorate.primitives.replicated import entries
-from quorate.primitives.replicated.arguments import BAD_ARGS, CONDITION
+from quorate.primitives.replicated.arguments import CONDITION
 from quorate.primitives.replicated.machine import OK, Result, View
 from quorate.primitives.wire.limits import PAGE_ROWS_MAX, VALUE_BYTES_MAX
 from quorate.primitives.wire.operations import LOOKUP_KEY, Number, Operation
@@ -34,8 +34,6 @@ UNCHANGED: Final[Operation] = Operation(
 
 def check_unchanged(view: View, args: list[Any], body: bytes) -> Result:
     """Answers UNCHANGED."""
-    if not UNCHANGED.permits(args, body):
-        return BAD_ARGS
     since: int = args[0]
     if since != view.revision and _may_have_events(view, since, set(args[1:])):
         return CONDITION

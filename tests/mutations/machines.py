@@ -26,7 +26,7 @@ from quorate.primitives.types.queue import machine as queueops
 from quorate.primitives.types.set import machine as set_machine
 from quorate.primitives.types.tree import machine as tree_machine
 from quorate.primitives.types.value import machine as value_machine
-from quorate.primitives.types.work_queue import machine as workops
+from quorate.primitives.types.work_queue import machine_commands as workops
 from quorate.primitives.types.work_queue import machine_tasks as workrows
 from quorate.primitives.types.work_queue.machine import WorkQueueMachine
 from quorate.primitives.wire.records import U64, Open
@@ -277,17 +277,17 @@ def _queue_full_for_good(patch: Patch) -> None:
     suites=("work_queue",),
 )
 def _task_finished_by_a_former_worker(patch: Patch) -> None:
-    finish = workops._finish
+    finish = workops.finish
 
-    def trusting(ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
+    def trusting(ctx: Context, args: list[Any], body: bytes, op: int) -> Result:
         task = workrows.find(ctx, workrows.state_of(ctx), args[0])
         if op != workops.Op.COMPLETE or task is None or task.state != workrows.TaskState.ASSIGNED:
-            return finish(ctx, op, args, body)
+            return finish(ctx, args, body, op)
         task.session, task.token = ctx.session, args[1]
         workrows.put(ctx, args[0], task)
-        return finish(ctx, op, args, body)
+        return finish(ctx, args, body, op)
 
-    swap(patch, workops, "_finish", trusting)
+    swap(patch, workops, "finish", trusting)
 
 
 @mutation(
@@ -309,8 +309,8 @@ def _task_lost_with_its_worker(patch: Patch) -> None:
 def _entries_removed_untold(patch: Patch) -> None:
     read = logops._read
 
-    def silent(view: View, state: Any, args: list[Any]) -> Result:
-        code, answer = read(view, state, args)
+    def silent(view: View, args: list[Any], body: bytes) -> Result:
+        code, answer = read(view, args, body)
         return code, min(answer[:8], U64.pack(args[0])) + answer[8:]
 
     swap(patch, logops, "_read", silent)
@@ -332,9 +332,6 @@ def _condition_not_looked_at(patch: Patch) -> None:
         return answer
 
     swap(patch, mapops, "_compare_and_set", rash)
-    row = mapops._COMMANDS[mapops.Op.COMPARE_AND_SET]
-    planted = mapops._Command(row.operation, rash, row.keys, checks_itself=True)
-    patch.setitem(mapops._COMMANDS, mapops.Op.COMPARE_AND_SET, planted)
 
 
 @mutation(
@@ -367,8 +364,7 @@ def _previous_is_the_new_one(patch: Patch) -> None:
         answer = put(ctx, args, body)
         return (answer[0], put(ctx, args, body)[1]) if answer[1] else answer
 
-    commands, op = value_machine._COMMANDS, value_machine.Op.SET
-    patch.setattr(value_machine, "_COMMANDS", {**commands, op: (late, commands[op][1])})
+    swap(patch, value_machine, "_set", late)
 
 
 @mutation(
@@ -449,15 +445,15 @@ def _appended_in_the_place_of_another(patch: Patch) -> None:
     suites=("sorted-unit", "sorted-set", "sorted-map"),
 )
 def _second_popped_first(patch: Patch) -> None:
-    pop = sorted_entries._pop
+    pop = sorted_entries.pop
 
-    def skipping(ctx: Context, args: list[Any]) -> Result:
+    def skipping(ctx: Context, args: list[Any], body: bytes) -> Result:
         first = next(entries.scan_range(ctx, entries.meta_of(ctx)[:8], b"", b"", values=False), None)
         if first is not None and args == [b"", b"", False] and ctx.revision % 5 == 0:
             args = [first[0] + b"\x00", b"", False]
-        return pop(ctx, args)
+        return pop(ctx, args, body)
 
-    patch.setattr(sorted_entries, "_pop", skipping)
+    swap(patch, sorted_entries, "pop", skipping)
 
 
 @mutation(

@@ -11,10 +11,9 @@ from quorate.primitives.types.barrier import machine as barrier_machine
 from quorate.primitives.types.group import machine as group_machine
 from quorate.primitives.types.group.machine import GroupMachine
 from quorate.primitives.types.id_generator import machine as id_generator_machine
-from quorate.primitives.types.id_generator.machine import IdGeneratorMachine
 from quorate.primitives.types.latch import machine as latch_machine
 from quorate.primitives.wire.records import U64
-from tests.mutations.registry import Patch, mutation
+from tests.mutations.registry import Patch, mutation, swap
 
 
 @mutation(
@@ -81,12 +80,12 @@ def _barrier_opens_early(patch: Patch) -> None:
     suites=("parties-unit", "id_generator"),
 )
 def _ids_given_twice(patch: Patch) -> None:
-    apply, last = IdGeneratorMachine.execute, id_generator_machine._last_id
+    take, last = id_generator_machine._take, id_generator_machine._last_id
 
-    def greedy(self: IdGeneratorMachine, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
-        answer = apply(self, ctx, op, args, body)
+    def greedy(ctx: Context, args: list[Any], body: bytes) -> Result:
+        answer = take(ctx, args, body)
         if answer[0] == Code.OK and ctx.revision % 7 == 0:
             ctx.table(0).put(b"", U64.pack(last(ctx) - 1))
         return answer
 
-    patch.setattr(IdGeneratorMachine, "execute", greedy)
+    swap(patch, id_generator_machine, "_take", greedy)

@@ -11,9 +11,12 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final, Protocol
 
 import pytest
+
+from quorate.primitives.registry import machines
 
 PRODUCT: Final = ("quorate.raftgroup.", "quorate.primitives.", "quorate.shards.", "quorate.router.")
 """Prefixes of the modules that mutations may patch."""
@@ -73,7 +76,7 @@ def planted(name: str) -> Iterator[Mutation]:
 
 def swap(patch: Patch, module: Any, name: str, replacement: Any) -> None:
     """Replaces a function everywhere in the product: also where other modules imported it by name, and in
-    tables."""
+    tables, such as the types' tables of operations."""
     original = getattr(module, name)
     for found in [found for key, found in sorted(sys.modules.items()) if key.startswith(PRODUCT)]:
         for at, value in list(vars(found).items()):
@@ -82,3 +85,9 @@ def swap(patch: Patch, module: Any, name: str, replacement: Any) -> None:
             elif type(value) is dict and not at.startswith("__"):
                 for key in [key for key, item in value.items() if item is original]:
                     patch.setitem(value, key, replacement)
+    for machine in machines().values():
+        for row in (*machine.OPERATIONS.command_rows.values(), *machine.OPERATIONS.query_rows.values()):
+            if row.run is original:
+                patch.setattr(row, "run", replacement)
+            elif isinstance(row.run, partial) and row.run.func is original:
+                patch.setattr(row, "run", partial(replacement, *row.run.args, **row.run.keywords))

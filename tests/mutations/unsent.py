@@ -8,7 +8,7 @@ from quorate.primitives.types.queue import machine as queues
 from quorate.primitives.wire.records import Command, CommandBatch, Unsent
 from quorate.shards.replica.group import intake
 from quorate.shards.replica.group.undelivered import Undelivered
-from tests.mutations.registry import Patch, mutation
+from tests.mutations.registry import Patch, mutation, swap
 
 RULE = "an element is delivered once, or returns to its queue"
 SUITES = ("dead-takers", "queue")
@@ -63,7 +63,7 @@ def _inherited_takes_unmarked(patch: Patch) -> None:
     suites=("waiting-takes",),
 )
 def _element_sent_to_a_waiter(patch: Patch) -> None:
-    patch.setattr(queues, "_COMMANDS", queues._COMMANDS | {queues.Op.AWAIT: queues._take})
+    swap(patch, queues, "_await", queues._take)
 
 
 @mutation(

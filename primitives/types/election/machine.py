@@ -16,17 +16,17 @@ term.
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
 from quorate.primitives.errors import Code, InvariantViolation
 from quorate.primitives.levels import LEVEL_OF_HANDOVERS
 from quorate.primitives.replicated.arguments import BAD_ARGS, BAD_VALUE, CONDITION, PENDING, TOO_LARGE, bad_op
 from quorate.primitives.replicated.line import SLICE_WAITERS, WAITERS_MAX, WaitQueue, WaitQueueEntry
-from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
+from quorate.primitives.replicated.machine import OK, Context, Machine, OperationTable, Result, View
 from quorate.primitives.wire.claims import Claim, Release
 from quorate.primitives.wire.limits import HISTORY_AGE_MS, PAGE_BYTES_MAX, PAGE_ROWS_MAX
-from quorate.primitives.wire.operations import CHECK, Body, Bytes, Number, Operation, Operations, Space
+from quorate.primitives.wire.operations import CHECK, Body, Bytes, Number, Operation, Space
 from quorate.primitives.wire.pages import encode_page
 from quorate.primitives.wire.records import U64, Type
 
@@ -183,7 +183,9 @@ def _elect(ctx: Context, state: _State) -> None:
         ctx.emit(VACANT, b"")
 
 
-def _campaign(ctx: Context, body: bytes) -> Result:
+def _campaign(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if args:
+        return BAD_ARGS
     if not body:
         return BAD_VALUE
     if len(body) > DATA_BYTES_MAX:
@@ -220,15 +222,15 @@ def _depose(ctx: Context, state: _State) -> Result:
     return OK
 
 
-def _check(ctx: Context, term: int) -> Result:
+def _check(ctx: Context, args: list[Any], body: bytes) -> Result:
     state = _load_state(ctx)
-    is_held = state.session == ctx.session and state.term == term and state.attends != _DEPOSED
+    is_held = state.session == ctx.session and state.term == args[0] and state.attends != _DEPOSED
     return OK if is_held else CONDITION
 
 
-def _attend(ctx: Context, term: int) -> Result:
+def _attend(ctx: Context, args: list[Any], body: bytes) -> Result:
     state = _load_state(ctx)
-    if state.session != ctx.session or state.term != term or not ctx.begin_holder_change():
+    if state.session != ctx.session or state.term != args[0] or not ctx.begin_holder_change():
         return OK
     if state.attends:
         return OK if state.attends == _DEPOSED else BAD_ARGS
@@ -243,14 +245,15 @@ def _find_candidate(ctx: Context, candidate_id: int) -> WaitQueueEntry | None:
     return entry if entry is not None and ctx.is_alive(entry.session) else None
 
 
-def _anoint(ctx: Context, state: _State, candidate_id: int) -> Result:
+def _anoint(ctx: Context, args: list[Any], body: bytes) -> Result:
+    state, candidate_id = _load_state(ctx), args[0]
     if _leads(ctx, state, candidate_id):
         return OK
     entry = _find_candidate(ctx, candidate_id)
     if entry is None or not ctx.begin_holder_change():
         return CONDITION
     if ctx.level >= LEVEL_OF_HANDOVERS and _has_leader(ctx, state):
-        _promote(ctx, state, candidate_id)
+        _promote(ctx, args, body)
         return _depose(ctx, _load_state(ctx))
     if state.session:
         state = _end_term(ctx, state)
@@ -260,7 +263,8 @@ def _anoint(ctx: Context, state: _State, candidate_id: int) -> Result:
     return OK
 
 
-def _promote(ctx: Context, state: _State, candidate_id: int) -> Result:
+def _promote(ctx: Context, args: list[Any], body: bytes) -> Result:
+    state, candidate_id = _load_state(ctx), args[0]
     if _leads(ctx, state, candidate_id):
         return OK
     entry = _find_candidate(ctx, candidate_id)
@@ -272,7 +276,8 @@ def _promote(ctx: Context, state: _State, candidate_id: int) -> Result:
     return OK
 
 
-def _demote(ctx: Context, state: _State, candidate_id: int) -> Result:
+def _demote(ctx: Context, args: list[Any], body: bytes) -> Result:
+    state, candidate_id = _load_state(ctx), args[0]
     if _leads(ctx, state, candidate_id):
         return _depose(ctx, state)
     entry = _find_candidate(ctx, candidate_id)
@@ -285,7 +290,8 @@ def _demote(ctx: Context, state: _State, candidate_id: int) -> Result:
     return OK
 
 
-def _evict(ctx: Context, state: _State, candidate_id: int) -> Result:
+def _evict(ctx: Context, args: list[Any], body: bytes) -> Result:
+    state, candidate_id = _load_state(ctx), args[0]
     if _leads(ctx, state, candidate_id):
         return _depose(ctx, state)
     entry = _find_candidate(ctx, candidate_id)
@@ -298,12 +304,24 @@ def _evict(ctx: Context, state: _State, candidate_id: int) -> Result:
     return OK
 
 
-_CANDIDATE_COMMANDS: Final[dict[int, Callable[[Context, _State, int], Result]]] = {
-    Op.ANOINT: _anoint,
-    Op.PROMOTE: _promote,
-    Op.DEMOTE: _demote,
-    Op.EVICT: _evict,
-}
+def _resign_own_term(ctx: Context, args: list[Any], body: bytes) -> Result:
+    return _resign(ctx, _load_state(ctx), ctx.session, args[0])
+
+
+def _query_leader(view: View, args: list[Any], body: bytes) -> Result:
+    leader = view.view(_STATE_TABLE).get(_LEADER) if _has_leader(view, _load_state(view)) else None
+    return CONDITION if leader is None else (Code.OK, leader)
+
+
+def _query_leadership(view: View, args: list[Any], body: bytes) -> Result:
+    _, leader_row = _query_leader(view, [], body)
+    candidates = (
+        (entry.place, entry.waiter[: U64.size] + entry.load)
+        for entry in _CANDIDATES.scan_after(view, args[0])
+        if view.is_alive(entry.session)
+    )
+    page = encode_page(candidates, PAGE_ROWS_MAX, PAGE_BYTES_MAX)
+    return Code.OK, LENGTH.pack(len(leader_row)) + leader_row + page
 
 
 class ElectionMachine(Machine):
@@ -314,7 +332,7 @@ class ElectionMachine(Machine):
     HOLDS_ONLY = True
     IDLE_MS = HISTORY_AGE_MS  # Watches may resume from a position for this long.
     HAS_IDLE_ROWS = True
-    OPERATIONS = Operations(
+    OPERATIONS = OperationTable(
         {
             Op.CAMPAIGN: Operation(
                 "CAMPAIGN",
@@ -324,10 +342,10 @@ class ElectionMachine(Machine):
                 space=Space.NEEDED,
                 doc="Body: data, a value of up to 64 KiB",
                 answer="the term u64 and the candidate's id u64, when it leads. CONDITION: it was evicted",
-            ),
+            ).runs(_campaign, checks_itself=True),
             Op.RESIGN: Operation(
                 "RESIGN", _TERM, space=Space.FREES, answer="CONDITION: this term of this session is over"
-            ),
+            ).runs(_resign_own_term),
             Op.ATTEND: Operation(
                 "ATTEND",
                 _TERM,
@@ -335,49 +353,49 @@ class ElectionMachine(Machine):
                 by_holder=True,
                 space=Space.NEEDED,
                 answer="OK when this term of this session is over, or its leader is deposed",
-            ),
+            ).runs(_attend),
             Op.ANOINT: Operation(
                 "ANOINT",
                 _CANDIDATE_ID,
                 space=Space.NEEDED,
                 doc="This candidate is the next to lead, and the leader is deposed",
                 answer="CONDITION: no such candidate",
-            ),
+            ).runs(_anoint),
             Op.PROMOTE: Operation(
                 "PROMOTE",
                 _CANDIDATE_ID,
                 space=Space.NEEDED,
                 doc="This candidate is the next to lead",
                 answer="CONDITION: no such candidate",
-            ),
+            ).runs(_promote),
             Op.DEMOTE: Operation(
                 "DEMOTE",
                 _CANDIDATE_ID,
                 space=Space.NEEDED,
                 doc="This candidate is the last to lead; if it leads, it is deposed",
                 answer="CONDITION: no such candidate",
-            ),
+            ).runs(_demote),
             Op.EVICT: Operation(
                 "EVICT",
                 _CANDIDATE_ID,
                 space=Space.FREES,
                 doc="Removes the candidate; if it leads, it is deposed",
                 answer="CONDITION: no such candidate",
-            ),
-            Op.CHECK: CHECK,
+            ).runs(_evict),
+            Op.CHECK: CHECK.runs(_check),
         },
         {
             QueryOp.LEADER: Operation(
                 "LEADER",
                 answer="term u64, session number u64, id u64 and data. CONDITION: there is no leader",
-            ),
+            ).runs(_query_leader, refusal=_BAD_OP),
             QueryOp.LEADERSHIP: Operation(
                 "LEADERSHIP",
                 Bytes("after", 8, 8, or_none=True),
                 doc="A rank u64 or empty",
                 answer="length u32 of what LEADER answers, or 0; that; a page by rank: session number u64,"
                 " id u64 and data",
-            ),
+            ).runs(_query_leadership),
         },
         once=(Op.CAMPAIGN, Op.RESIGN, Op.ATTEND, Op.ANOINT, Op.PROMOTE, Op.DEMOTE, Op.EVICT),
         doc="""
@@ -392,42 +410,6 @@ class ElectionMachine(Machine):
         | 17 | VACANT | there is no leader | none |
         """,
     )
-
-    def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
-        """Executes one of :class:`Op`."""
-        if op == Op.CAMPAIGN:
-            return BAD_ARGS if args else _campaign(ctx, body)
-        operation = self.OPERATIONS.commands.get(op)
-        if operation is None:
-            return _BAD_OP
-        if not operation.permits(args, body):
-            return BAD_ARGS
-        if op == Op.RESIGN:
-            return _resign(ctx, _load_state(ctx), ctx.session, args[0])
-        if op == Op.ATTEND:
-            return _attend(ctx, args[0])
-        if op == Op.CHECK:
-            return _check(ctx, args[0])
-        return _CANDIDATE_COMMANDS[op](ctx, _load_state(ctx), args[0])
-
-    def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
-        """Answers one of :class:`QueryOp`."""
-        state = _load_state(view)
-        leader = view.view(_STATE_TABLE).get(_LEADER) if _has_leader(view, state) else None
-        if op == QueryOp.LEADER and not args and not body:
-            return CONDITION if leader is None else (Code.OK, leader)
-        if op != QueryOp.LEADERSHIP:
-            return _BAD_OP
-        if body or len(args) != 1 or type(args[0]) is not bytes or len(args[0]) not in (0, U64.size):
-            return BAD_ARGS
-        leader_row = leader or b""
-        candidates = (
-            (entry.place, entry.waiter[: U64.size] + entry.load)
-            for entry in _CANDIDATES.scan_after(view, args[0])
-            if view.is_alive(entry.session)
-        )
-        page = encode_page(candidates, PAGE_ROWS_MAX, PAGE_BYTES_MAX)
-        return Code.OK, LENGTH.pack(len(leader_row)) + leader_row + page
 
     def would_wait(self, view: View, op: int, args: list[Any]) -> bool:
         """Returns whether a command would have to wait. ATTEND always does, and CAMPAIGN does if there is a

@@ -9,7 +9,7 @@ counter, and then removes the old blocks in batches.
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from itertools import islice
 from typing import Any, Final, NamedTuple
 
@@ -19,12 +19,10 @@ from quorate.primitives.replicated.arguments import (
     BAD_VALUE,
     CONDITION,
     TOO_LARGE,
-    bad_op,
     is_int_within,
-    is_page_request,
     split_values,
 )
-from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
+from quorate.primitives.replicated.machine import OK, Context, Machine, OperationTable, Result, View
 from quorate.primitives.types.list.machine_sequence import ITEM_BYTES, Sequence, Shape, decode_leaf_items
 from quorate.primitives.wire.codec import equals
 from quorate.primitives.wire.events import EventKind
@@ -39,7 +37,6 @@ from quorate.primitives.wire.operations import (
     Length,
     Number,
     Operation,
-    Operations,
     Space,
 )
 from quorate.primitives.wire.pages import encode_page
@@ -81,7 +78,6 @@ _BLOCKS: Final = 1
 each."""
 
 _STATE: Final = struct.Struct(">Q?QQQ")
-_BAD_OP: Final = bad_op("list")
 
 
 class _State(NamedTuple):
@@ -196,8 +192,6 @@ def _remove(ctx: Context, args: list[Any], body: bytes) -> Result:
 
 
 def _clear(ctx: Context, args: list[Any], body: bytes) -> Result:
-    if args or body:
-        return BAD_ARGS
     state = _load_state(ctx)
     if state.shape.size:
         if not state.dropping:
@@ -207,13 +201,41 @@ def _clear(ctx: Context, args: list[Any], body: bytes) -> Result:
     return OK
 
 
-_COMMANDS: Final[dict[int, Callable[[Context, list[Any], bytes], Result]]] = {
-    Op.INSERT: _insert,
-    Op.APPEND: _append,
-    Op.SET: _set,
-    Op.REMOVE: _remove,
-    Op.CLEAR: _clear,
-}
+def _get(view: View, args: list[Any], body: bytes) -> Result:
+    state = _load_state(view)
+    index = _normalize_index(args[0], state.shape.size)
+    if index is None:
+        return CONDITION
+    event_id = _open_sequence(view, state).get(index)
+    return Code.OK, event_id + _read_value(view, event_id)
+
+
+def _query_size(view: View, args: list[Any], body: bytes) -> Result:
+    return Code.OK, U64.pack(_load_state(view).shape.size)
+
+
+def _find(view: View, args: list[Any], body: bytes) -> Result:
+    if len(args) != 1 or not is_int_within(args[0], 0, INT_MAX) or not body:
+        return BAD_ARGS
+    state = _load_state(view)
+    index = args[0]
+    for event_id in islice(_open_sequence(view, state).walk(args[0]), FIND_MAX):
+        if equals(_read_value(view, event_id), body):
+            return Code.OK, U64.pack(index) + event_id
+        index += 1
+    return CONDITION if index >= state.shape.size else (Code.OK, U64.pack(index))
+
+
+def _read_page(view: View, args: list[Any], body: bytes) -> Result:
+    state = _load_state(view)
+    after, rows_max, with_values = args
+    start = int(U64.unpack(after)[0]) + 1 if after else 0
+
+    def rows() -> Iterator[tuple[bytes, bytes]]:
+        for index, event_id in enumerate(_open_sequence(view, state).walk(start), start):
+            yield U64.pack(index), event_id + _read_value(view, event_id) if with_values else b""
+
+    return Code.OK, encode_page(rows(), rows_max, PAGE_BYTES_MAX)
 
 
 class ListMachine(Machine):
@@ -221,7 +243,8 @@ class ListMachine(Machine):
 
     TYPE = 23
     NAME = "list"
-    OPERATIONS = Operations(
+    REFUSES_QUERY_BODIES = True
+    OPERATIONS = OperationTable(
         {
             Op.INSERT: Operation(
                 "INSERT",
@@ -231,7 +254,7 @@ class ListMachine(Machine):
                 body=Body.VALUES,
                 space=Space.TAKES,
                 doc="Body: the values, put before that element. An index out of range means the nearest end",
-            ),
+            ).runs(_insert, checks_itself=True),
             Op.APPEND: Operation(
                 "APPEND",
                 each=(Length(),),
@@ -239,7 +262,7 @@ class ListMachine(Machine):
                 body=Body.VALUES,
                 space=Space.TAKES,
                 doc="Body: the values",
-            ),
+            ).runs(_append, checks_itself=True),
             Op.SET: Operation(
                 "SET",
                 INDEX,
@@ -247,7 +270,7 @@ class ListMachine(Machine):
                 space=Space.TAKES,
                 doc="Body: the value",
                 answer="CONDITION: no such element",
-            ),
+            ).runs(_set, checks_itself=True),
             Op.REMOVE: Operation(
                 "REMOVE",
                 INDEX,
@@ -256,25 +279,27 @@ class ListMachine(Machine):
                 space=Space.FREES,
                 doc="With an event id, removes only that element",
                 answer="the value. CONDITION: no such element",
-            ),
-            Op.CLEAR: CLEAR,
+            ).runs(_remove, checks_itself=True),
+            Op.CLEAR: CLEAR.runs(_clear),
         },
         {
-            QueryOp.GET: Operation("GET", INDEX, answer="event id and value. CONDITION: no such element"),
-            QueryOp.SIZE: SIZE,
+            QueryOp.GET: Operation(
+                "GET", INDEX, answer="event id and value. CONDITION: no such element"
+            ).runs(_get),
+            QueryOp.SIZE: SIZE.runs(_query_size),
             QueryOp.PAGE: Operation(
                 "PAGE",
                 *PAGE_BY_INDEX.arguments,
                 doc="`after` is an index u64",
                 answer="a page by index: event id and value",
-            ),
+            ).runs(_read_page),
             QueryOp.FIND: Operation(
                 "FIND",
                 Number("start"),
                 body=Body.VALUE,
                 doc="Searches a limited number of elements from `start` on for the value in the body",
                 answer="index u64 and event id; or an index alone, to go on from. CONDITION: none",
-            ),
+            ).runs(_find, checks_itself=True),
         },
         once=(),
         doc="""
@@ -285,56 +310,6 @@ class ListMachine(Machine):
         inserted before that index.
         """,
     )
-
-    def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
-        """Executes one of :class:`Op`."""
-        command = _COMMANDS.get(op)
-        return _BAD_OP if command is None else command(ctx, args, body)
-
-    def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
-        """Answers one of :class:`QueryOp`."""
-        state = _load_state(view)
-        if op == QueryOp.FIND:
-            if len(args) != 1 or not is_int_within(args[0], 0, INT_MAX) or not body:
-                return BAD_ARGS
-            return self._find(view, state, args[0], body)
-        if body:
-            return BAD_ARGS
-        if op == QueryOp.SIZE:
-            return BAD_ARGS if args else (Code.OK, U64.pack(state.shape.size))
-        if op == QueryOp.PAGE:
-            return self._read_page(view, state, args)
-        if op != QueryOp.GET:
-            return _BAD_OP
-        if len(args) != 1 or not is_int_within(args[0], INT_MIN, INT_MAX):
-            return BAD_ARGS
-        index = _normalize_index(args[0], state.shape.size)
-        if index is None:
-            return CONDITION
-        event_id = _open_sequence(view, state).get(index)
-        return Code.OK, event_id + _read_value(view, event_id)
-
-    def _find(self, view: View, state: _State, start: int, value: bytes) -> Result:
-        index = start
-        for event_id in islice(_open_sequence(view, state).walk(start), FIND_MAX):
-            if equals(_read_value(view, event_id), value):
-                return Code.OK, U64.pack(index) + event_id
-            index += 1
-        return CONDITION if index >= state.shape.size else (Code.OK, U64.pack(index))
-
-    def _read_page(self, view: View, state: _State, args: list[Any]) -> Result:
-        if not is_page_request(args):
-            return BAD_ARGS
-        after, rows_max, with_values = args
-        if type(after) is not bytes or len(after) not in (0, U64.size):
-            return BAD_ARGS
-        start = int(U64.unpack(after)[0]) + 1 if after else 0
-
-        def rows() -> Iterator[tuple[bytes, bytes]]:
-            for index, event_id in enumerate(_open_sequence(view, state).walk(start), start):
-                yield U64.pack(index), event_id + _read_value(view, event_id) if with_values else b""
-
-        return Code.OK, encode_page(rows(), rows_max, PAGE_BYTES_MAX)
 
     def on_timer(self, ctx: Context, payload: bytes) -> None:
         """Handles the cleanup timer: removes a batch of the blocks of a cleared list."""

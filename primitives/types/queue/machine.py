@@ -20,7 +20,7 @@ batches.
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from itertools import islice
 from typing import Any, Final, NamedTuple
 
@@ -33,12 +33,10 @@ from quorate.primitives.replicated.arguments import (
     CONDITION,
     PENDING,
     TOO_LARGE,
-    bad_op,
-    is_page_request,
     split_values,
 )
 from quorate.primitives.replicated.line import SLICE_WAITERS, WAITERS_MAX, WaitQueue
-from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
+from quorate.primitives.replicated.machine import OK, Context, Machine, OperationTable, Result, View
 from quorate.primitives.wire.claims import Release
 from quorate.primitives.wire.events import EventKind
 from quorate.primitives.wire.limits import PAGE_BYTES_MAX, VALUE_BYTES_MAX
@@ -50,7 +48,6 @@ from quorate.primitives.wire.operations import (
     Length,
     Number,
     Operation,
-    Operations,
     Space,
 )
 from quorate.primitives.wire.pages import encode_page
@@ -97,7 +94,6 @@ _WILL_FETCH: Final = b"\x01"
 """The data that the wait queue stores with an AWAIT."""
 
 _STATE: Final = struct.Struct(">QQQQQI?")
-_BAD_OP: Final = bad_op("queue")
 _OVERLOADED: Final[Result] = (Code.OVERLOADED, b"too many wait for elements of this queue")
 _DROP_TIMER: Final = b"\x00"
 _SERVE_TIMER: Final = b"\x01"
@@ -232,8 +228,6 @@ def _offer_many(ctx: Context, args: list[Any], body: bytes) -> Result:
 
 
 def _poll(ctx: Context, args: list[Any], body: bytes) -> Result:
-    if args or body:
-        return BAD_ARGS
     state = _load_state(ctx)
     if not state.size:
         return CONDITION
@@ -280,15 +274,11 @@ def _iter_aside(view: View, session: int) -> Iterator[tuple[bytes, bytes]]:
 
 
 def _fetch(ctx: Context, args: list[Any], body: bytes) -> Result:
-    if not _FETCH.permits(args, body):
-        return BAD_ARGS
     element = _remove_aside(ctx, ctx.session, U64.pack(args[0]))
     return CONDITION if element is None else (Code.OK, element)
 
 
 def _decline(ctx: Context, args: list[Any], body: bytes) -> Result:
-    if not _DECLINE.permits(args, body):
-        return BAD_ARGS
     element = _remove_aside(ctx, ctx.session, U64.pack(args[0]))
     if element is None:
         return CONDITION
@@ -326,8 +316,6 @@ def _return_aside(ctx: Context, session: int) -> bool:
 
 
 def _clear(ctx: Context, args: list[Any], body: bytes) -> Result:
-    if args or body:
-        return BAD_ARGS
     state = _load_state(ctx)
     if state.tail > state.cleared:
         if state.size and not state.dropping:
@@ -339,49 +327,29 @@ def _clear(ctx: Context, args: list[Any], body: bytes) -> Result:
     return OK
 
 
-def _configure(ctx: Context, args: list[Any], body: bytes) -> Result:
-    return settings.configure(ctx, _CONFIGURE, args, body)
-
-
 def _advance(ctx: Context, args: list[Any], body: bytes) -> Result:
-    if not _ADVANCE.permits(args, body):
-        return BAD_ARGS
     _skip_to(ctx, args[0])
     return OK
 
 
-_ADVANCE: Final = transfer.describe_advance(
-    transfer.INDEX_MAX, "The next element's index is at least `to`", level=LEVEL_OF_LASTING_NUMBERS
-)
-_CONFIGURE: Final = settings.describe(Number("capacity"), "Changes the capacity; 0: no limit")
-_FETCH: Final = Operation(
-    "FETCH",
-    Number("ticket"),
-    space=Space.FREES,
-    level=LEVEL_OF_RECEIPTS,
-    doc="Removes the element that AWAIT has set aside for this session",
-    answer="index u64 and value. CONDITION: the session has no such ticket",
-)
-_DECLINE: Final = Operation(
-    "DECLINE",
-    Number("ticket"),
-    space=Space.NEEDED,
-    level=LEVEL_OF_RECEIPTS,
-    doc="Puts back the element that AWAIT has set aside for this session",
-    answer="CONDITION: the session has no such ticket",
-)
-_COMMANDS: Final[dict[int, Callable[[Context, list[Any], bytes], Result]]] = {
-    Op.OFFER: _offer_one,
-    Op.OFFER_MANY: _offer_many,
-    Op.POLL: _poll,
-    Op.TAKE: _take,
-    Op.CLEAR: _clear,
-    Op.CONFIGURE: _configure,
-    Op.AWAIT: _await,
-    Op.FETCH: _fetch,
-    Op.DECLINE: _decline,
-    transfer.ADVANCE_OP: _advance,
-}
+def _peek(view: View, args: list[Any], body: bytes) -> Result:
+    state = _load_state(view)
+    if not state.size:
+        return CONDITION
+    index, event_id = _find_first(view, state)
+    return Code.OK, index + _load_value(view, event_id)
+
+
+def _query_size(view: View, args: list[Any], body: bytes) -> Result:
+    return Code.OK, U64.pack(count_elements(view))
+
+
+def _query_page(view: View, args: list[Any], body: bytes) -> Result:
+    after, rows_max, values = args
+    start = max(U64.pack(_load_state(view).head), after + b"\x00" if after else b"")
+    rows = view.view(_ELEMENTS_TABLE).scan(start)
+    page_rows = ((index, id[:8] + _load_value(view, id) if values else b"") for index, id in rows)
+    return Code.OK, encode_page(page_rows, rows_max, PAGE_BYTES_MAX)
 
 
 class QueueMachine(Machine):
@@ -390,7 +358,7 @@ class QueueMachine(Machine):
     TYPE = 21
     NAME = "queue"
     NUMBERS_LEVEL = LEVEL_OF_LASTING_NUMBERS
-    OPERATIONS = Operations(
+    OPERATIONS = OperationTable(
         {
             Op.OFFER: Operation(
                 "OFFER",
@@ -398,7 +366,7 @@ class QueueMachine(Machine):
                 space=Space.TAKES,
                 doc="Body: the value",
                 answer="CONDITION: the queue is full",
-            ),
+            ).runs(_offer_one, checks_itself=True),
             Op.OFFER_MANY: Operation(
                 "OFFER_MANY",
                 each=(Length(),),
@@ -407,22 +375,24 @@ class QueueMachine(Machine):
                 space=Space.TAKES,
                 doc="Body: the values",
                 answer="CONDITION: not all of them fit, and none was added",
-            ),
+            ).runs(_offer_many, checks_itself=True),
             Op.POLL: Operation(
                 "POLL",
                 space=Space.FREES,
                 doc="Removes the first element",
                 answer="index u64 and value. CONDITION: empty",
-            ),
+            ).runs(_poll),
             Op.TAKE: Operation(
                 "TAKE",
                 deferred=True,
                 space=Space.NEEDED,
                 doc="Like POLL, but waits while the queue is empty. Prefer AWAIT",
                 answer="index u64 and value",
+            ).runs(_take, checks_itself=True),
+            Op.CLEAR: CLEAR.runs(_clear),
+            Op.CONFIGURE: settings.describe(Number("capacity"), "Changes the capacity; 0: no limit").runs(
+                settings.configure
             ),
-            Op.CLEAR: CLEAR,
-            Op.CONFIGURE: _CONFIGURE,
             Op.AWAIT: Operation(
                 "AWAIT",
                 deferred=True,
@@ -431,22 +401,40 @@ class QueueMachine(Machine):
                 doc="Like TAKE, but after a wait it only sets the element aside, until FETCH, DECLINE or the"
                 " session's end",
                 answer="index u64 and value; after a wait, only a ticket u64",
-            ),
-            Op.FETCH: _FETCH,
-            Op.DECLINE: _DECLINE,
-            transfer.ADVANCE_OP: _ADVANCE,
+            ).runs(_await, checks_itself=True),
+            Op.FETCH: Operation(
+                "FETCH",
+                Number("ticket"),
+                space=Space.FREES,
+                level=LEVEL_OF_RECEIPTS,
+                doc="Removes the element that AWAIT has set aside for this session",
+                answer="index u64 and value. CONDITION: the session has no such ticket",
+            ).runs(_fetch),
+            Op.DECLINE: Operation(
+                "DECLINE",
+                Number("ticket"),
+                space=Space.NEEDED,
+                level=LEVEL_OF_RECEIPTS,
+                doc="Puts back the element that AWAIT has set aside for this session",
+                answer="CONDITION: the session has no such ticket",
+            ).runs(_decline),
+            transfer.ADVANCE_OP: transfer.describe_advance(
+                transfer.INDEX_MAX,
+                "The next element's index is at least `to`",
+                level=LEVEL_OF_LASTING_NUMBERS,
+            ).runs(_advance),
         },
         {
             QueryOp.PEEK: Operation(
                 "PEEK", doc="Reads the first element", answer="index u64 and value. CONDITION: empty"
-            ),
-            QueryOp.SIZE: SIZE,
+            ).runs(_peek),
+            QueryOp.SIZE: SIZE.runs(_query_size),
             QueryOp.PAGE: Operation(
                 "PAGE",
                 *PAGE_BY_INDEX.arguments,
                 doc="`after` is an index u64",
                 answer="a page by index: revision u64 and value",
-            ),
+            ).runs(_query_page),
         },
         has_capacity=True,
         once=(),
@@ -466,11 +454,6 @@ class QueueMachine(Machine):
         """Makes the indexes continue at ``remains``."""
         _skip_to(ctx, U64.unpack(remains)[0])
 
-    def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
-        """Executes a command; ``op`` is an :class:`Op` constant."""
-        command = _COMMANDS.get(op)
-        return _BAD_OP if command is None else command(ctx, args, body)
-
     def would_wait(self, view: View, op: int, args: list[Any]) -> bool:
         """Whether a TAKE would have to wait, because the queue is empty or other calls are already
         waiting."""
@@ -478,28 +461,10 @@ class QueueMachine(Machine):
         return not state.size or state.waiting > 0
 
     def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
-        """Answers a query; ``op`` is a :class:`QueryOp` constant."""
-        state = _load_state(view)
-        if op == QueryOp.PAGE and not body:
-            if not is_page_request(args):
-                return BAD_ARGS
-            after, rows_max, values = args
-            if type(after) is not bytes or len(after) not in (0, U64.size):
-                return BAD_ARGS
-            start = max(U64.pack(state.head), after + b"\x00" if after else b"")
-            rows = view.view(_ELEMENTS_TABLE).scan(start)
-            page_rows = ((index, id[:8] + _load_value(view, id) if values else b"") for index, id in rows)
-            return Code.OK, encode_page(page_rows, rows_max, PAGE_BYTES_MAX)
-        if args or body:
+        """Answers a query. An unknown one keeps the answers that it was released with."""
+        if (args or body) and op not in self.OPERATIONS.queries:
             return BAD_ARGS
-        if op == QueryOp.SIZE:
-            return Code.OK, U64.pack(state.size)
-        if op != QueryOp.PEEK:
-            return _BAD_OP
-        if not state.size:
-            return CONDITION
-        index, event_id = _find_first(view, state)
-        return Code.OK, index + _load_value(view, event_id)
+        return super().query(view, op, args, body)
 
     def on_timer(self, ctx: Context, payload: bytes) -> None:
         """Handles a timer: resumes serving waiters, or removes a batch of cleared elements."""

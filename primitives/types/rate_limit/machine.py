@@ -15,9 +15,8 @@ from typing import Any, Final, NamedTuple
 from quorate.primitives.errors import Code, InvariantViolation
 from quorate.primitives.levels import LEVEL_OF_RATE_LIMITS
 from quorate.primitives.replicated import transfer
-from quorate.primitives.replicated.checked import CheckedMachine
 from quorate.primitives.replicated.line import SLICE_WAITERS, WAITERS_MAX, WaitQueue, WaitQueueEntry
-from quorate.primitives.replicated.machine import OK, Context, Result, View
+from quorate.primitives.replicated.machine import OK, Context, Machine, OperationTable, Result, View
 from quorate.primitives.types.work_queue.machine_pace import (
     RATE_MAX,
     Pace,
@@ -26,7 +25,7 @@ from quorate.primitives.types.work_queue.machine_pace import (
     record_starts,
 )
 from quorate.primitives.wire.limits import TTL_MS_MAX
-from quorate.primitives.wire.operations import KEY, SIZE, TTL, Number, Operation, Operations, Space
+from quorate.primitives.wire.operations import KEY, SIZE, TTL, Number, Operation, Space
 from quorate.primitives.wire.records import U16, U64
 
 
@@ -193,7 +192,8 @@ def _save(ctx: Context, key: bytes, state: KeyState) -> None:
         _add_to_count(ctx, 1)
 
 
-def _acquire(ctx: Context, key: bytes, request: _Request) -> Result:
+def _acquire(ctx: Context, args: list[Any], body: bytes) -> Result:
+    key, request = args[0], _request_in(args)
     state = _load(ctx, key)
     if not _must_wait(ctx, state, request):
         _save(ctx, key, _charge(state, request, ctx.effect_ms))
@@ -210,7 +210,8 @@ def _acquire(ctx: Context, key: bytes, request: _Request) -> Result:
     return Code.PENDING, b""
 
 
-def _try_acquire(ctx: Context, key: bytes, request: _Request) -> Result:
+def _try_acquire(ctx: Context, args: list[Any], body: bytes) -> Result:
+    key, request = args[0], _request_in(args)
     state, now_ms = _load(ctx, key), ctx.log_time_ms
     pace = _pace(state, request, request.cost + request.spare)
     available = 0 if state.waiting else count_allowed_by_rate(pace, now_ms)
@@ -219,6 +220,17 @@ def _try_acquire(ctx: Context, key: bytes, request: _Request) -> Result:
         return Code.CONDITION, DECISION.pack(available, retry_ms)
     _save(ctx, key, _charge(state, request, ctx.effect_ms))
     return Code.OK, DECISION.pack(available - request.cost, 0)
+
+
+def _reset(ctx: Context, args: list[Any], body: bytes) -> Result:
+    """Executes RESET, or LOAD, which also has a time to live."""
+    paid_until_ms: int = ctx.effect_ms + args[1] if len(args) > 1 else 0
+    _save(ctx, args[0], _load(ctx, args[0])._replace(paid_until_ms=paid_until_ms, paid_rest_ns=0))
+    return OK
+
+
+def _query_size(view: View, args: list[Any], body: bytes) -> Result:
+    return Code.OK, U64.pack(_count_keys(view))
 
 
 class _Acquisition(Operation):
@@ -243,12 +255,12 @@ _ARGUMENTS: Final = (
 )
 
 
-class RateLimitMachine(CheckedMachine):
+class RateLimitMachine(Machine):
     """The replicated state machine behind :class:`RateLimit`."""
 
     TYPE = 40
     NAME = "rate_limit"
-    OPERATIONS = Operations(
+    OPERATIONS = OperationTable(
         {
             Op.ACQUIRE: _Acquisition(
                 "ACQUIRE",
@@ -257,7 +269,7 @@ class RateLimitMachine(CheckedMachine):
                 space=Space.TAKES,
                 level=LEVEL_OF_RATE_LIMITS,
                 doc="Waits behind the key's earlier waiters until `cost` may pass",
-            ),
+            ).runs(_acquire),
             Op.TRY_ACQUIRE: _Acquisition(
                 "TRY_ACQUIRE",
                 *_ARGUMENTS,
@@ -265,10 +277,10 @@ class RateLimitMachine(CheckedMachine):
                 level=LEVEL_OF_RATE_LIMITS,
                 answer="the remaining cost u64, and the ms after which to retry u64. CONDITION, with the "
                 "same result: the call did not pass",
-            ),
+            ).runs(_try_acquire),
             Op.RESET: Operation(
                 "RESET", KEY, space=Space.FREES, level=LEVEL_OF_RATE_LIMITS, doc="Forgets the key's usage"
-            ),
+            ).runs(_reset),
             Op.LOAD: Operation(
                 "LOAD",
                 KEY,
@@ -276,9 +288,9 @@ class RateLimitMachine(CheckedMachine):
                 space=Space.TAKES,
                 level=LEVEL_OF_RATE_LIMITS,
                 doc="For `quorate import`. The key has its whole burst again after `ttl`",
-            ),
+            ).runs(_reset),
         },
-        {QueryOp.SIZE: SIZE, transfer.ROWS_OP: transfer.ROWS},
+        {QueryOp.SIZE: SIZE.runs(_query_size), transfer.ROWS_OP: transfer.ROWS.runs(transfer.rows)},
         partitioned=True,
         once=(),
         level=LEVEL_OF_RATE_LIMITS,
@@ -286,23 +298,6 @@ class RateLimitMachine(CheckedMachine):
         A key regains `rate` in `per` ms, up to a burst of `cost` + `spare`. Each call brings these along.
         """,
     )
-
-    def execute(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
-        """Executes one of :class:`Op`."""
-        key: bytes = args[0]
-        if op == Op.ACQUIRE:
-            return _acquire(ctx, key, _request_in(args))
-        if op == Op.TRY_ACQUIRE:
-            return _try_acquire(ctx, key, _request_in(args))
-        paid_until_ms: int = ctx.effect_ms + args[1] if op == Op.LOAD else 0
-        _save(ctx, key, _load(ctx, key)._replace(paid_until_ms=paid_until_ms, paid_rest_ns=0))
-        return OK
-
-    def read(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
-        """Answers SIZE or ROWS."""
-        if op == transfer.ROWS_OP:
-            return transfer.rows(view, args, body)
-        return Code.OK, U64.pack(_count_keys(view))
 
     def would_wait(self, view: View, op: int, args: list[Any]) -> bool:
         """Returns whether an ACQUIRE would have to wait."""

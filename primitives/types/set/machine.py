@@ -3,7 +3,6 @@ entries have no values; see ``entries``."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from itertools import islice
 from typing import Any, Final
 
@@ -14,14 +13,12 @@ from quorate.primitives.replicated.arguments import (
     BAD_KEY,
     CONDITION,
     TOO_LARGE,
-    bad_op,
     is_int_within,
     is_key,
-    is_page_request,
 )
 from quorate.primitives.replicated.entries import ENTRIES, meta_of, write
-from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
-from quorate.primitives.wire.limits import ENCODED_KEY_BYTES_MAX, PAGE_BYTES_MAX, TTL_MS_MAX
+from quorate.primitives.replicated.machine import OK, Context, Machine, OperationTable, Result, View
+from quorate.primitives.wire.limits import ENCODED_KEY_BYTES_MAX, TTL_MS_MAX
 from quorate.primitives.wire.operations import (
     AFTER_KEY,
     CLEAR,
@@ -32,10 +29,8 @@ from quorate.primitives.wire.operations import (
     Bytes,
     Key,
     Operation,
-    Operations,
     Space,
 )
-from quorate.primitives.wire.pages import encode_page
 from quorate.primitives.wire.records import U32
 
 BATCH_ELEMENTS_MAX: Final = 200
@@ -61,12 +56,11 @@ class QueryOp:
     PAGE: Final = 3
 
 
-_BAD_OP: Final = bad_op("set")
 _ELEMENT: Final = Key("element")
 
 
-def _add(ctx: Context, args: list[Any]) -> Result:
-    if not 1 <= len(args) <= 2:
+def _add(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if body or not 1 <= len(args) <= 2:
         return BAD_ARGS
     element, ttl_ms = args[0], args[1] if len(args) == 2 else 0
     if not is_int_within(ttl_ms, 0, TTL_MS_MAX):
@@ -95,14 +89,16 @@ def _discard(ctx: Context, element: bytes) -> bool:
     return True
 
 
-def _remove(ctx: Context, args: list[Any]) -> Result:
+def _remove(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if body:
+        return BAD_ARGS
     if len(args) != 1 or not is_key(args[0]):
         return BAD_KEY
     return OK if _discard(ctx, args[0]) else CONDITION
 
 
-def _add_all(ctx: Context, args: list[Any]) -> Result:
-    if not args or not is_int_within(args[0], 0, TTL_MS_MAX):
+def _add_all(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if body or not args or not is_int_within(args[0], 0, TTL_MS_MAX):
         return BAD_ARGS
     ttl_ms, *elements = args
     if len(elements) > BATCH_ELEMENTS_MAX:
@@ -112,7 +108,9 @@ def _add_all(ctx: Context, args: list[Any]) -> Result:
     return Code.OK, U32.pack(sum([_put(ctx, element, ttl_ms) for element in elements]))
 
 
-def _discard_all(ctx: Context, args: list[Any]) -> Result:
+def _discard_all(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if body:
+        return BAD_ARGS
     if len(args) > BATCH_ELEMENTS_MAX:
         return TOO_LARGE
     if not all(map(is_key, args)):
@@ -120,8 +118,8 @@ def _discard_all(ctx: Context, args: list[Any]) -> Result:
     return Code.OK, U32.pack(sum([_discard(ctx, element) for element in args]))
 
 
-def _retain(ctx: Context, args: list[Any]) -> Result:
-    if len(args) < 2:
+def _retain(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if body or len(args) < 2:
         return BAD_ARGS
     after, upto, *elements = args
     if len(elements) > BATCH_ELEMENTS_MAX:
@@ -144,21 +142,12 @@ def _retain(ctx: Context, args: list[Any]) -> Result:
     return Code.OK, U32.pack(removed) + resume_after
 
 
-def _clear(ctx: Context, args: list[Any]) -> Result:
-    if args:
-        return BAD_ARGS
-    entries.clear(ctx)
-    return OK
+def _contains(view: View, args: list[Any], body: bytes) -> Result:
+    return CONDITION if view.view(ENTRIES).get(meta_of(view)[:8] + args[0]) is None else OK
 
 
-_COMMANDS: Final[dict[int, Callable[[Context, list[Any]], Result]]] = {
-    Op.ADD: _add,
-    Op.REMOVE: _remove,
-    Op.ADD_ALL: _add_all,
-    Op.DISCARD_ALL: _discard_all,
-    Op.RETAIN: _retain,
-    Op.CLEAR: _clear,
-}
+def _query_size(view: View, args: list[Any], body: bytes) -> Result:
+    return Code.OK, meta_of(view)[8:16]
 
 
 class SetMachine(Machine):
@@ -166,7 +155,8 @@ class SetMachine(Machine):
 
     TYPE = 20
     NAME = "set"
-    OPERATIONS = Operations(
+    REFUSES_QUERY_BODIES = True
+    OPERATIONS = OperationTable(
         {
             Op.ADD: Operation(
                 "ADD",
@@ -176,10 +166,10 @@ class SetMachine(Machine):
                 space=Space.TAKES,
                 replaces=QueryOp.CONTAINS,
                 answer="CONDITION: it was there; it has the new time to live",
-            ),
+            ).runs(_add, checks_itself=True),
             Op.REMOVE: Operation(
                 "REMOVE", LOOKUP_KEY, space=Space.FREES, answer="CONDITION: it was not there"
-            ),
+            ).runs(_remove, checks_itself=True),
             Op.ADD_ALL: Operation(
                 "ADD_ALL",
                 TTL,
@@ -187,14 +177,14 @@ class SetMachine(Machine):
                 most=BATCH_ELEMENTS_MAX,
                 space=Space.TAKES,
                 answer="u32: how many are new",
-            ),
+            ).runs(_add_all, checks_itself=True),
             Op.DISCARD_ALL: Operation(
                 "DISCARD_ALL",
                 each=(LOOKUP_KEY,),
                 most=BATCH_ELEMENTS_MAX,
                 space=Space.FREES,
                 answer="u32: how many were there",
-            ),
+            ).runs(_discard_all, checks_itself=True),
             Op.RETAIN: Operation(
                 "RETAIN",
                 AFTER_KEY,
@@ -204,18 +194,20 @@ class SetMachine(Machine):
                 space=Space.FREES,
                 doc="The elements are in order",
                 answer="u32: how many were removed; then the element to go on after, if any",
-            ),
-            Op.CLEAR: CLEAR,
+            ).runs(_retain, checks_itself=True),
+            Op.CLEAR: CLEAR.runs(entries.execute_clear),
         },
         {
-            QueryOp.CONTAINS: Operation("CONTAINS", LOOKUP_KEY, answer="CONDITION: it is not there"),
-            QueryOp.SIZE: SIZE,
+            QueryOp.CONTAINS: Operation("CONTAINS", LOOKUP_KEY, answer="CONDITION: it is not there").runs(
+                _contains, refusal=BAD_KEY
+            ),
+            QueryOp.SIZE: SIZE.runs(_query_size),
             QueryOp.PAGE: Operation(
                 "PAGE",
                 *PAGE_BY_KEY.arguments,
                 answer="a page of elements; a content is an entry without value",
-            ),
-            transfer.ROWS_OP: transfer.ROWS,
+            ).runs(entries.query_page, checks_itself=True),
+            transfer.ROWS_OP: transfer.ROWS.runs(transfer.rows),
         },
         partitioned=True,
         once=(),
@@ -227,39 +219,9 @@ class SetMachine(Machine):
         """,
     )
 
-    def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
-        """Executes a command; ``op`` is an :class:`Op` constant."""
-        command = _COMMANDS.get(op)
-        if command is None:
-            return _BAD_OP
-        return BAD_ARGS if body else command(ctx, args)
-
     def code_in_transaction(self, op: int, result: bytes) -> int:
         """Returns TOO_LARGE if a RETAIN stopped before the end of its range, and OK otherwise."""
         return Code.TOO_LARGE if op == Op.RETAIN and len(result) > U32.size else Code.OK
-
-    def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
-        """Answers a query; ``op`` is a :class:`QueryOp` constant."""
-        if op == transfer.ROWS_OP:
-            return transfer.rows(view, args, body)
-        if body:
-            return BAD_ARGS
-        meta = meta_of(view)
-        if op == QueryOp.CONTAINS:
-            if len(args) != 1 or not is_key(args[0]):
-                return BAD_KEY
-            return CONDITION if view.view(ENTRIES).get(meta[:8] + args[0]) is None else OK
-        if op == QueryOp.SIZE:
-            return BAD_ARGS if args else (Code.OK, meta[8:16])
-        if op != QueryOp.PAGE:
-            return _BAD_OP
-        if not is_page_request(args):
-            return BAD_ARGS
-        after, rows_max, values = args
-        if after != b"" and not is_key(after):
-            return BAD_KEY
-        rows = entries.scan_after(view, meta[:8], after, values=values)
-        return Code.OK, encode_page(rows, rows_max, PAGE_BYTES_MAX)
 
     def on_timer(self, ctx: Context, payload: bytes) -> None:
         """Handles a timer: expires an element, or removes a batch of cleared elements."""

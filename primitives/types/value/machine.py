@@ -3,22 +3,14 @@ key."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any, Final
 
 from quorate.primitives.errors import Code
 from quorate.primitives.levels import LEVEL_OF_KEPT_EXPIRIES
 from quorate.primitives.replicated import entries, transfer
-from quorate.primitives.replicated.arguments import (
-    BAD_ARGS,
-    BAD_VALUE,
-    CONDITION,
-    TOO_LARGE,
-    bad_op,
-    is_int_within,
-)
+from quorate.primitives.replicated.arguments import BAD_ARGS, BAD_VALUE, CONDITION, TOO_LARGE, is_int_within
 from quorate.primitives.replicated.entries import ENTRIES, encode_entry, meta_of, value_of, write
-from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
+from quorate.primitives.replicated.machine import OK, Context, Machine, OperationTable, Result, View
 from quorate.primitives.wire.limits import INT_MAX, PAGE_BYTES_MAX, TTL_MS_MAX, VALUE_BYTES_MAX
 from quorate.primitives.wire.operations import (
     PAGE_BY_KEY,
@@ -29,7 +21,6 @@ from quorate.primitives.wire.operations import (
     Length,
     Number,
     Operation,
-    Operations,
     Space,
     describe_revision_check,
 )
@@ -62,10 +53,6 @@ class QueryOp:
     HAS_REVISION: Final = 3
 
 
-_HAS_REVISION: Final = describe_revision_check()
-_BAD_OP: Final = bad_op("value")
-
-
 def _is_condition_unmet(row: bytes | None, flags: int, expected_revision: int) -> bool:
     """Returns whether the flags set a condition that the row does not meet."""
     return flags & Flag.IF_REVISION != 0 and not entries.has_revision(row, expected_revision)
@@ -80,6 +67,8 @@ def _update(ctx: Context, meta: bytes, row: bytes | None, value: bytes, ttl_ms: 
 
 
 def _set(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if len(args) not in (0, 3):
+        return BAD_ARGS
     ttl_ms, flags, expected_revision = args or (0, 0, 0)
     if not (
         is_int_within(ttl_ms, 0, TTL_MS_MAX)
@@ -105,6 +94,8 @@ def _set(ctx: Context, args: list[Any], body: bytes) -> Result:
 
 
 def _compare_and_set(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if len(args) != 3:
+        return BAD_ARGS
     ttl_ms, length, or_unset = args
     if not is_int_within(ttl_ms, 0, TTL_MS_MAX) or type(or_unset) is not bool:
         return BAD_ARGS
@@ -122,6 +113,8 @@ def _compare_and_set(ctx: Context, args: list[Any], body: bytes) -> Result:
 
 
 def _unset(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if len(args) != 2:
+        return BAD_ARGS
     flags, expected_revision = args
     if body or not is_int_within(flags, 0, 3) or not is_int_within(expected_revision, 0, INT_MAX):
         return BAD_ARGS
@@ -137,12 +130,24 @@ def _unset(ctx: Context, args: list[Any], body: bytes) -> Result:
     return Code.OK, previous_entry
 
 
-_COMMANDS: Final[dict[int, tuple[Callable[[Context, list[Any], bytes], Result], tuple[int, ...]]]] = {
-    Op.SET: (_set, (0, 3)),
-    Op.COMPARE_AND_SET: (_compare_and_set, (3,)),
-    Op.UNSET: (_unset, (2,)),
-}
-"""Maps each command to its function and its allowed argument counts."""
+def _find_row(view: View) -> bytes | None:
+    return view.view(ENTRIES).get(meta_of(view)[:8])
+
+
+def _get(view: View, args: list[Any], body: bytes) -> Result:
+    row = _find_row(view)
+    return CONDITION if row is None else (Code.OK, encode_entry(view, row))
+
+
+def _query_page(view: View, args: list[Any], body: bytes) -> Result:
+    if body or len(args) != 3:
+        return BAD_ARGS
+    row = _find_row(view)
+    return Code.OK, encode_page([] if row is None else [(b"", encode_entry(view, row))], 1, PAGE_BYTES_MAX)
+
+
+def _has_revision(view: View, args: list[Any], body: bytes) -> Result:
+    return OK if entries.has_revision(_find_row(view), args[0]) else CONDITION
 
 
 class ValueMachine(Machine):
@@ -150,7 +155,7 @@ class ValueMachine(Machine):
 
     TYPE = 19
     NAME = "value"
-    OPERATIONS = Operations(
+    OPERATIONS = OperationTable(
         {
             Op.SET: Operation(
                 "SET",
@@ -163,7 +168,7 @@ class ValueMachine(Machine):
                 replaces=QueryOp.GET,
                 doc="Body: the value",
                 answer="with flag 2 the previous entry, or nothing. CONDITION",
-            ),
+            ).runs(_set, checks_itself=True),
             Op.COMPARE_AND_SET: Operation(
                 "COMPARE_AND_SET",
                 TTL,
@@ -174,24 +179,24 @@ class ValueMachine(Machine):
                 doc="Body: old value, of that length, and new value. `or if unset`: also if there is no"
                 " value",
                 answer="CONDITION: the value is another",
-            ),
+            ).runs(_compare_and_set, checks_itself=True),
             Op.UNSET: Operation(
                 "UNSET",
                 Flags(Flag.IF_REVISION, Flag.PREVIOUS),
                 Number("revision", only_with=Flag.IF_REVISION),
                 space=Space.FREES,
                 answer="as SET. CONDITION: it is not set, or another",
-            ),
+            ).runs(_unset, checks_itself=True),
         },
         {
-            QueryOp.GET: Operation("GET", answer="the entry. CONDITION: not set"),
+            QueryOp.GET: Operation("GET", answer="the entry. CONDITION: not set").runs(_get),
             QueryOp.PAGE: Operation(
                 "PAGE",
                 *PAGE_BY_KEY.arguments,
                 answer="a page with the entry under the empty key, or with no row",
-            ),
-            QueryOp.HAS_REVISION: _HAS_REVISION,
-            transfer.ROWS_OP: transfer.ROWS,
+            ).runs(_query_page, checks_itself=True),
+            QueryOp.HAS_REVISION: describe_revision_check().runs(_has_revision),
+            transfer.ROWS_OP: transfer.ROWS.runs(transfer.rows),
         },
         once=(),
         doc="""
@@ -203,31 +208,6 @@ class ValueMachine(Machine):
         **Events** have no key.
         """,
     )
-
-    def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
-        """Executes a command; ``op`` is an :class:`Op` constant."""
-        command, arity = _COMMANDS.get(op, (None, ()))
-        if command is None:
-            return _BAD_OP
-        return command(ctx, args, body) if len(args) in arity else BAD_ARGS
-
-    def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
-        """Answers a query; ``op`` is a :class:`QueryOp` constant."""
-        if op == transfer.ROWS_OP:
-            return transfer.rows(view, args, body)
-        row = view.view(ENTRIES).get(meta_of(view)[:8])
-        if op == QueryOp.HAS_REVISION:
-            if not _HAS_REVISION.permits(args, body):
-                return BAD_ARGS
-            return OK if entries.has_revision(row, args[0]) else CONDITION
-        if op != QueryOp.GET and op != QueryOp.PAGE:
-            return _BAD_OP
-        if body or len(args) != (3 if op == QueryOp.PAGE else 0):
-            return BAD_ARGS
-        if op == QueryOp.PAGE:
-            page_rows = [] if row is None else [(b"", encode_entry(view, row))]
-            return Code.OK, encode_page(page_rows, 1, PAGE_BYTES_MAX)
-        return CONDITION if row is None else (Code.OK, encode_entry(view, row))
 
     def on_timer(self, ctx: Context, payload: bytes) -> None:
         """Expires the value."""

@@ -8,13 +8,7 @@ from typing import Any, Final
 
 from quorate.primitives.errors import Code
 from quorate.primitives.replicated import transfer
-from quorate.primitives.replicated.arguments import (
-    BAD_ARGS,
-    CONDITION,
-    bad_op,
-    is_int_within,
-    is_page_request,
-)
+from quorate.primitives.replicated.arguments import BAD_ARGS, CONDITION
 from quorate.primitives.replicated.machine import Result, View
 from quorate.primitives.types.work_queue import machine_bundles as bundles
 from quorate.primitives.types.work_queue import machine_lanes as lanes
@@ -23,10 +17,8 @@ from quorate.primitives.types.work_queue.machine_operations import (
     INFO,
     LANE_COUNTS,
     LANES_PER_QUERY,
-    OPERATIONS,
     STATS,
     STATUS,
-    QueryOp,
 )
 from quorate.primitives.types.work_queue.machine_outcomes import Outcome
 from quorate.primitives.types.work_queue.machine_pace import LIMITS, Pace, decode_pace
@@ -35,53 +27,40 @@ from quorate.primitives.wire.limits import INT_MAX, PAGE_BYTES_MAX
 from quorate.primitives.wire.pages import encode_page, encode_series
 from quorate.primitives.wire.records import U64
 
-BAD_OP: Final = bad_op("work queue")
 _OLD_EXPORT: Final[Result] = (
     Code.BAD_REQUEST,
     b"this work queue has a newer format: export it with release 2.0 or later",
 )
 
 
-def answer(view: View, op: int, args: list[Any], body: bytes) -> Result:
-    """Answers a query; ``op`` is a :class:`QueryOp` constant."""
+def answer_rows(view: View, args: list[Any], body: bytes) -> Result:
+    """Checks the arguments of ROWS, and answers it."""
+    # Only release 1.3's export asks this. It would drop tasks in bundles, and those above skipped ids.
+    if args == [0, b"", 1] and tasks.state_of(view).is_extended:
+        return _OLD_EXPORT
+    return transfer.rows(view, args, body) if transfer.ROWS.permits(args, body) else BAD_ARGS
+
+
+def answer_stats(view: View, args: list[Any], body: bytes, is_detailed: bool = False) -> Result:
+    """Answers STATS or STATUS."""
     state = tasks.state_of(view)
-    if op == transfer.ROWS_OP:
-        # Only release 1.3's export asks this. It would drop tasks in bundles, and those above skipped ids.
-        return _OLD_EXPORT if state.is_extended and args == [0, b"", 1] else transfer.rows(view, args, body)
-    if body:
-        return BAD_ARGS
-    operation = OPERATIONS.queries.get(op)
-    if operation is None:
-        return BAD_OP
-    if op == QueryOp.PAGE or op == QueryOp.DEAD_PAGE:
-        return _answer_page(view, state, op, args)
-    if op == QueryOp.GET:
-        is_valid = len(args) == 1 and is_int_within(args[0], 0, INT_MAX)
-        return _answer_get(view, state, args[0], is_detailed=False) if is_valid else BAD_ARGS
-    return _answer_checked(view, state, op, args) if operation.permits(args, body) else BAD_ARGS
+    delayed = state.delayed + (0 if is_detailed else state.blocked)
+    submitted = tasks.count_submitted(view, state)
+    counts = [state.ready, delayed, state.assigned, state.dead, state.waiting, submitted, state.completed]
+    return Code.OK, STATUS.pack(*counts, state.blocked, state.paused) if is_detailed else STATS.pack(*counts)
 
 
-def _answer_checked(view: View, state: State, op: int, args: list[Any]) -> Result:
-    if op == QueryOp.STATS or op == QueryOp.STATUS:
-        delayed = state.delayed + (state.blocked if op == QueryOp.STATS else 0)
-        submitted = tasks.count_submitted(view, state)
-        counts = [state.ready, delayed, state.assigned, state.dead, state.waiting, submitted, state.completed]
-        if op == QueryOp.STATS:
-            return Code.OK, STATS.pack(*counts)
-        return Code.OK, STATUS.pack(*counts, state.blocked, state.paused)
-    if op == QueryOp.DETAILED_GET:
-        return _answer_get(view, state, args[0], is_detailed=True)
-    if op == QueryOp.ERRORS:
-        errors = [view.view(DEAD).get(U64.pack(id)) if id > state.cleared else None for id in args]
-        return Code.OK, encode_series(iter([error or b"" for error in errors]), INT_MAX)
-    if op == QueryOp.LIMITS or op == QueryOp.LANE_LIMITS:
-        pace: Pace = decode_pace(state.pace) if op == QueryOp.LIMITS else lanes.read_limits(view, args[0])
-        return Code.OK, LIMITS.pack(pace.rate, pace.per_ms, pace.burst, pace.running)
-    if op == QueryOp.OUTCOME:
-        return _answer_outcome(view, state, args[0])
-    if op == QueryOp.LANES:
-        return _answer_lanes(view, state, args[0], args[1])
-    return _answer_page(view, state, op, args)
+def answer_errors(view: View, args: list[Any], body: bytes) -> Result:
+    """Answers ERRORS."""
+    cleared = tasks.state_of(view).cleared
+    texts = [view.view(DEAD).get(U64.pack(id)) if id > cleared else None for id in args]
+    return Code.OK, encode_series(iter([text or b"" for text in texts]), INT_MAX)
+
+
+def answer_limits(view: View, args: list[Any], body: bytes) -> Result:
+    """Answers LIMITS, or LANE_LIMITS, which names a lane."""
+    pace: Pace = lanes.read_limits(view, args[0]) if args else decode_pace(tasks.state_of(view).pace)
+    return Code.OK, LIMITS.pack(pace.rate, pace.per_ms, pace.burst, pace.running)
 
 
 def _count_fatal_losses(view: View, id: int, task: TaskRow) -> int:
@@ -104,7 +83,9 @@ def _encode_task_info(view: View, id: int, task: TaskRow, is_detailed: bool) -> 
     return head + tasks.value_of(view, task)
 
 
-def _answer_get(view: View, state: State, id: int, *, is_detailed: bool) -> Result:
+def answer_get(view: View, args: list[Any], body: bytes, is_detailed: bool = False) -> Result:
+    """Answers GET or DETAILED_GET."""
+    state, id = tasks.state_of(view), args[0]
     task = bundles.look_up(view, state, id)
     if task is None or task.is_removed:
         return CONDITION
@@ -118,26 +99,27 @@ def _list_dead(view: View, state: State, after: int) -> Iterator[tuple[int, Task
 
 
 def _iter_task_rows(
-    view: View, state: State, op: int, after: int, values: bool
+    view: View, state: State, after: int, values: bool, is_of_dead: bool, is_detailed: bool
 ) -> Iterator[tuple[bytes, bytes]]:
-    is_of_dead = op == QueryOp.DEAD_PAGE or op == QueryOp.DETAILED_DEAD_PAGE
-    is_detailed = op == QueryOp.DETAILED_PAGE or op == QueryOp.DETAILED_DEAD_PAGE
     listed = _list_dead(view, state, after) if is_of_dead else bundles.list_tasks(view, state, after)
     for id, task in listed:
         yield U64.pack(id), _encode_task_info(view, id, task, is_detailed) if values else b""
 
 
-def _answer_page(view: View, state: State, op: int, args: list[Any]) -> Result:
-    if not is_page_request(args):
-        return BAD_ARGS
-    after, rows_max, values = args
-    if type(after) is not bytes or len(after) not in (0, U64.size):
-        return BAD_ARGS
-    rows = _iter_task_rows(view, state, op, max(state.cleared, int.from_bytes(after, "big")), values)
-    return Code.OK, encode_page(rows, rows_max, PAGE_BYTES_MAX)
+def answer_page(
+    view: View, args: list[Any], body: bytes, is_of_dead: bool = False, is_detailed: bool = False
+) -> Result:
+    """Answers the four kinds of PAGE."""
+    state = tasks.state_of(view)
+    after = max(state.cleared, int.from_bytes(args[0], "big"))
+    return Code.OK, encode_page(
+        _iter_task_rows(view, state, after, args[2], is_of_dead, is_detailed), args[1], PAGE_BYTES_MAX
+    )
 
 
-def _answer_outcome(view: View, state: State, id: int) -> Result:
+def answer_outcome(view: View, args: list[Any], body: bytes) -> Result:
+    """Answers OUTCOME."""
+    state, id = tasks.state_of(view), args[0]
     key: bytes = U64.pack(id)
     kept = view.view(tasks.OUTCOMES).get(key)
     if kept is not None:
@@ -157,7 +139,10 @@ def _answer_outcome(view: View, state: State, id: int) -> Result:
     return Code.OK, bytes([Outcome.PENDING if task.keep_ms else Outcome.NOT_KEPT])
 
 
-def _answer_lanes(view: View, state: State, after: bytes, most: int) -> Result:
+def answer_lanes(view: View, args: list[Any], body: bytes) -> Result:
+    """Answers LANES."""
+    state = tasks.state_of(view)
+    after, most = args
     rows = list(islice(view.view(tasks.LANES).scan(after + b"\x00"), LANES_PER_QUERY))
     ranked: list[tuple[int, bytes, bytes]] = []
     for name, row in rows:

@@ -9,10 +9,9 @@ from quorate.primitives.host import requests
 from quorate.primitives.host.levels import Levels
 from quorate.primitives.host.partitions.catalog import CatalogOp, create_arguments
 from quorate.primitives.levels import LEVEL, LEVEL_MIN
-from quorate.primitives.replicated.checked import CheckedMachine
-from quorate.primitives.replicated.machine import OK
+from quorate.primitives.replicated.machine import OK, Machine, OperationTable
 from quorate.primitives.wire.ids import CATALOG_ID
-from quorate.primitives.wire.operations import Flags, Number, Operation, Operations, Refused, Space
+from quorate.primitives.wire.operations import Flags, Number, Operation, Refused, Space
 from quorate.primitives.wire.records import (
     Marker,
     Type,
@@ -29,25 +28,26 @@ MARKER = encode_marker(Marker(bytes(8)))
 TYPE = 200
 
 
-class Released(CheckedMachine):
+def accept(ctx, args, body):
+    return OK
+
+
+class Released(Machine):
     """A type as the last release has it."""
 
     TYPE, NAME = TYPE, "probe"
-    OPERATIONS = Operations({1: Operation("OLD", Flags(1), space=Space.NEEDED)}, {})
-
-    def execute(self, ctx, op, args, body):
-        return OK
+    OPERATIONS = OperationTable({1: Operation("OLD", Flags(1), space=Space.NEEDED).runs(accept)}, {})
 
 
 class Extended(Released):
     """The same type with a new flag, a new argument and a new command."""
 
-    OPERATIONS = Operations(
+    OPERATIONS = OperationTable(
         {
             1: Operation(
                 "OLD", Flags(1, 2, later=2), later=(Number("n"),), later_level=LEVEL, space=Space.NEEDED
-            ),
-            2: Operation("NEW", level=LEVEL, space=Space.NEEDED),
+            ).runs(accept),
+            2: Operation("NEW", level=LEVEL, space=Space.NEEDED).runs(accept),
         },
         {},
     )
@@ -56,7 +56,7 @@ class Extended(Released):
 class Added(Released):
     """A type that the last release lacks."""
 
-    OPERATIONS = Operations(Released.OPERATIONS.commands, {}, level=LEVEL)
+    OPERATIONS = OperationTable(Released.OPERATIONS.command_rows, {}, level=LEVEL)
 
 
 NEW_CALLS = [(2, []), (1, [2]), (1, [0, 7])]
