@@ -228,6 +228,8 @@ def _offer_many(ctx: Context, args: list[Any], body: bytes) -> Result:
 
 
 def _poll(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if args or body:
+        return BAD_ARGS
     state = _load_state(ctx)
     if not state.size:
         return CONDITION
@@ -381,7 +383,7 @@ class QueueMachine(Machine):
                 space=Space.FREES,
                 doc="Removes the first element",
                 answer="index u64 and value. CONDITION: empty",
-            ).runs(_poll),
+            ).runs(_poll, checks_itself=True),
             Op.TAKE: Operation(
                 "TAKE",
                 deferred=True,

@@ -258,6 +258,15 @@ def finish(ctx: Context, args: list[Any], body: bytes, op: int) -> Result:
     return OK
 
 
+def complete(ctx: Context, args: list[Any], body: bytes) -> Result:
+    """Executes COMPLETE."""
+    if body or len(args) != 2:
+        return BAD_ARGS
+    if not is_int_within(args[0], 0, INT_MAX) or not is_int_within(args[1], 0, INT_MAX):
+        return BAD_ARGS
+    return finish(ctx, args, body, Op.COMPLETE)
+
+
 def _complete_each(ctx: Context, args: list[Any], body: bytes, width: int) -> Result:
     """Completes tasks that have ``width`` arguments each. A third one is the length of the task's result."""
     state, offset = state_of(ctx), 0
@@ -276,6 +285,10 @@ def _complete_each(ctx: Context, args: list[Any], body: bytes, width: int) -> Re
 
 def complete_many(ctx: Context, args: list[Any], body: bytes) -> Result:
     """Executes COMPLETE_MANY."""
+    if body or len(args) % 2 or not 0 < len(args) <= 2 * MANY_MAX:
+        return BAD_ARGS
+    if not all(is_int_within(number, 0, INT_MAX) for number in args):
+        return BAD_ARGS
     return _complete_each(ctx, args, body, 2)
 
 
