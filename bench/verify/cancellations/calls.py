@@ -19,7 +19,7 @@ from quorate.bench.verify.workloads.histories import HistoryViolation
 from quorate.primitives.errors import SessionLost
 from quorate.primitives.handles.holding import Acquirer, Held
 from quorate.primitives.types.barrier.handle import Barrier, BrokenBarrier
-from quorate.primitives.types.group.handle import Membership, MembershipEnded
+from quorate.primitives.types.group.handle import Membership, MembershipEnded, Message
 from quorate.primitives.types.kv.handle import Kv
 from quorate.primitives.types.lock.handle import Locks
 from quorate.primitives.types.log.handle import LogEntry
@@ -305,6 +305,7 @@ class GroupMessageTarget(Target):
         self._numbers: Final = count()
         self.calls = {
             "receive": self._receive,
+            "serve messages": self._serve,
             "send": lambda: self._send(partial(self._client_group.send, "theirs")),
             "send to any": lambda: self._send(self._client_group.send_any),
         }
@@ -318,6 +319,16 @@ class GroupMessageTarget(Target):
     async def _receive(self) -> Any:
         member = self._member
         return None if member is None else (member, await member.receive())
+
+    async def _serve(self) -> None:
+        handled = anyio.Event()
+
+        async def echo(message: Message) -> object:
+            handled.set()
+            return message.value
+
+        if self._member is not None:
+            await self._member.serve(echo, until=handled.wait)
 
     async def undo(self, result: Any) -> None:
         if result is not None:
