@@ -5,7 +5,7 @@ callers as the nodes need for their best throughput. The second opens a thousand
 third does so while thousands of other connections are idle. In the fourth, clients do not read their answers.
 During the two connection phases, a few callers write, and their latencies are printed with and without the
 new connections. After each phase the terms of all groups show whether there was an election. A full disk is
-tested separately, in ``tests/cluster/test_filled_disks.py``.
+tested separately, in ``tests/cluster/disks/test_filled_disks.py``.
 """
 
 from __future__ import annotations

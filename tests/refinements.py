@@ -2,10 +2,10 @@
 
 ``--ordinary`` leaves out the latter. The others must also pass with ``QUORATE_REFINEMENTS=off``.
 
-In ``make test-all``, ``tests/cluster/test_refinements.py`` runs the ordinary tests of blocks a second time,
-like this::
+In ``make test-all``, ``tests/cluster/calls/test_refinements.py`` runs the ordinary tests of blocks a second
+time, like this::
 
-    QUORATE_REFINEMENTS=off make test ARGS="--ordinary tests/cluster/test_lost_blocks.py"
+    QUORATE_REFINEMENTS=off make test ARGS="--ordinary tests/cluster/locks/test_lost_blocks.py"
 """
 
 from __future__ import annotations

@@ -12,8 +12,8 @@ from itertools import count
 import pytest
 
 import quorate.blocking
+from tests.blocking.direct_reads import run
 from tests.helpers.devprocess import free_port
-from tests.helpers.direct_reads import run
 from tests.helpers.steady import steady_cluster
 from tests.helpers.waiting import GUARD_S, wait_until
 

@@ -22,9 +22,9 @@ from quorate.ops.nodes.issuing import create_ca, create_client, create_node
 from quorate.primitives.errors import ClientClosed, OutcomeUnknown, PermissionDenied
 from quorate.router.blocking import client_thread, direct, read_connection
 from quorate.router.wire.connection import CAPABILITIES
+from tests.blocking.client_programs import finish, start
+from tests.blocking.direct_reads import MANY, directly, port, run
 from tests.helpers.checker_story import UNKNOWN, Story
-from tests.helpers.client_programs import finish, start
-from tests.helpers.direct_reads import MANY, directly, port, run
 from tests.helpers.nodeprocess import a_cluster
 from tests.helpers.steady import steady_cluster
 from tests.helpers.waiting import GUARD_S, wait_until

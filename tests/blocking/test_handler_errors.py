@@ -14,7 +14,7 @@ from itertools import count
 import pytest
 
 from quorate.router.blocking import direct
-from tests.helpers.direct_reads import directly, port
+from tests.blocking.direct_reads import directly, port
 
 pytestmark = pytest.mark.cluster
 

@@ -18,7 +18,7 @@ import quorate.blocking
 from quorate import ClusterMismatch, SessionLost
 from quorate.router.blocking import client_thread, shutdown
 from quorate.testing import cluster
-from tests.helpers.client_programs import finish, start
+from tests.blocking.client_programs import finish, start
 from tests.helpers.devprocess import environment, free_port
 from tests.helpers.waiting import GUARD_S, wait_until
 

@@ -10,7 +10,7 @@ import pytest
 
 from quorate.blocking import Client
 from quorate.testing import Cluster
-from tests.helpers.client_programs import START, finish, start
+from tests.blocking.client_programs import START, finish, start
 from tests.helpers.devprocess import environment, free_port
 
 pytestmark = pytest.mark.cluster

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.docs.page_shell import Shell
 from tests.helpers.devprocess import ROOT, Dev
 from tests.helpers.page_examples import BLOCKS, FILES, commands, matches
-from tests.helpers.page_shell import Shell
 from tests.helpers.ports import free_ports
 
 pytestmark = pytest.mark.cluster

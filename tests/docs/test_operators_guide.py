@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from quorate.bench.harness.nodes.cluster import NAMES, Cluster
+from tests.docs.page_shell import Shell
 from tests.helpers.devprocess import ROOT, free_port
 from tests.helpers.page_examples import commands, matches
-from tests.helpers.page_shell import Shell
 
 pytestmark = pytest.mark.cluster
 

@@ -6,10 +6,10 @@ import re
 import pytest
 
 from quorate.bench.verify.postgres.server import PASSWORD
+from tests.docs.page_shell import Shell
 from tests.helpers.databases import a_server
 from tests.helpers.devprocess import ROOT, free_port
 from tests.helpers.page_examples import BLOCKS, FILES, commands, matches
-from tests.helpers.page_shell import Shell
 
 pytestmark = pytest.mark.cluster
 PAGE = (ROOT / "docs" / "run" / "postgres.md").read_text(encoding="utf-8")

@@ -16,10 +16,10 @@ from urllib.request import ProxyHandler, Request, build_opener
 import pytest
 import yaml
 
+from tests.docs.page_shell import Shell
+from tests.docs.production_hosts import NODES, Hosts
 from tests.helpers.devprocess import ROOT, free_port
 from tests.helpers.page_examples import commands, matches
-from tests.helpers.page_shell import Shell
-from tests.helpers.production_hosts import NODES, Hosts
 from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster

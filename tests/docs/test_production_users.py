@@ -17,9 +17,9 @@ import pytest
 import yaml
 
 from quorate.testing import cluster
+from tests.docs.page_shell import Shell
+from tests.docs.production_hosts import NODES, Hosts
 from tests.helpers.devprocess import COMMAND, ROOT, environment
-from tests.helpers.page_shell import Shell
-from tests.helpers.production_hosts import NODES, Hosts
 from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.skipif(os.geteuid() != 0, reason="only root can switch users")]

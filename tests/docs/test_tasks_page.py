@@ -6,9 +6,9 @@ import re
 
 import pytest
 
+from tests.docs.page_shell import Shell
 from tests.helpers.devprocess import ROOT, Dev
 from tests.helpers.page_examples import BLOCKS, FILES, commands, matches
-from tests.helpers.page_shell import Shell
 
 pytestmark = pytest.mark.cluster
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from tests.docs.page_shell import Shell
 from tests.helpers.devprocess import ROOT, Dev
 from tests.helpers.page_examples import BLOCKS, FILES, commands
-from tests.helpers.page_shell import Shell
 from tests.helpers.waiting import wait_until
 
 pytestmark = pytest.mark.cluster

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from quorate.blocking import Client
-from tests.helpers.database_beat import APP, SCHEDULE, SETTINGS
 from tests.helpers.waiting import GUARD_S, wait_until
+from tests.integrations.database_beat import APP, SCHEDULE, SETTINGS
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("scenarios")]
 

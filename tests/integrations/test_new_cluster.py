@@ -27,9 +27,9 @@ from quorate.django import Cache, LockedCommand
 from quorate.ops.integrations.celery.flower import Broker
 from quorate.ops.integrations.clients import shared_client
 from quorate.testing import cluster
-from tests.helpers.database_beat import APP, SCHEDULE, SETTINGS
 from tests.helpers.devprocess import ROOT, free_port
 from tests.helpers.waiting import GUARD_S, wait_until
+from tests.integrations.database_beat import APP, SCHEDULE, SETTINGS
 from tests.integrations.systems import System
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("scenarios")]

@@ -11,10 +11,10 @@ from quorate.primitives.wire.codec import decode_value, encode_value
 from quorate.primitives.wire.typed_codec import _set_sort_key
 from tests.helpers.chance import SEED, TIMES
 from tests.helpers.devprocess import ROOT, environment
-from tests.helpers.language_values import ROWS, STORED
 from tests.helpers.waiting import GUARD_S
 from tests.languages.api import SECRET, proxy
 from tests.languages.jvm import java, needs_java
+from tests.languages.language_values import ROWS, STORED
 
 pytestmark = [pytest.mark.cluster, needs_java, pytest.mark.long("languages")]
 PROGRAMS = sorted((ROOT / "tests/languages/java").glob("Value*.java"))

@@ -12,7 +12,7 @@ import pydantic
 import pytest
 
 from quorate.primitives.handles.values import codec_of
-from tests.helpers.language_values import ROWS, STORED
+from tests.languages.language_values import ROWS, STORED
 
 
 class Color(Enum):

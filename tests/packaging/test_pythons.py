@@ -11,9 +11,9 @@ import sys
 
 import pytest
 
-from tests.cluster.test_refinements import CLIENT_TESTS
+from tests.cluster.calls.test_refinements import CLIENT_TESTS
 from tests.helpers.devprocess import ROOT
-from tests.helpers.pythons import CLIENT_PYTHONS, PYTHONS, with_dependencies
+from tests.packaging.pythons import CLIENT_PYTHONS, PYTHONS, with_dependencies
 from tests.time_limit import allow
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("pythons")]
@@ -32,8 +32,8 @@ FILES = {
     *CLIENT_TESTS,
     "tests/blocking/test_neighbours.py",
     "tests/blocking/test_processes.py",
-    "tests/cluster/test_threads_in_blocks.py",
-    "tests/unit/primitives/test_typed_codec.py",
+    "tests/cluster/locks/test_threads_in_blocks.py",
+    "tests/unit/primitives/encoding/test_typed_codec.py",
 }
 """The tests of blocks, and the others that depend most on the interpreter and the event loops."""
 CLIENT_OPTIONS = (

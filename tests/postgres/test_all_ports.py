@@ -7,9 +7,9 @@ import pytest
 import quorate.blocking
 from quorate.ops.cli import app
 from tests.helpers.devprocess import free_port
-from tests.helpers.etcd_requests import KEY, etcd
 from tests.helpers.waiting import wait_until
 from tests.languages.api import Api
+from tests.postgres.etcd_requests import KEY, etcd
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("scenarios")]
 

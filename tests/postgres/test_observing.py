@@ -23,8 +23,8 @@ from quorate.router.client.client import connect
 from tests.helpers.browser import browser, missing
 from tests.helpers.databases import a_cluster, a_server, new_schema
 from tests.helpers.devprocess import ROOT, free_port
-from tests.helpers.restored_databases import DiskSnapshot, next_token
 from tests.helpers.waiting import GUARD_S, wait_until
+from tests.postgres.restored_databases import DiskSnapshot, next_token
 
 pytestmark = pytest.mark.cluster
 EVIL = "<img src=x onerror=document.title=1>\x1b[2J"

@@ -10,7 +10,7 @@ from quorate.bench.harness.nodes.process import NodeProcess
 from tests.helpers.databases import new_schema
 from tests.helpers.devprocess import ROOT
 from tests.helpers.devprocess import quorate as command
-from tests.helpers.restored_databases import done
+from tests.postgres.restored_databases import done
 
 WITHOUT_SCHEMA = re.compile(
     r"quorate (recover|serve|snapshot restore) --database\b(?! URL --database-schema)"

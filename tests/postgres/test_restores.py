@@ -15,8 +15,8 @@ from quorate.ops.cli.exits import Failure
 from tests.helpers.databases import a_cluster, a_server
 from tests.helpers.devprocess import quorate as command
 from tests.helpers.lock_wait import on_sleep
-from tests.helpers.restored_databases import DiskSnapshot, done, next_token
 from tests.helpers.waiting import GUARD_S, wait_until
+from tests.postgres.restored_databases import DiskSnapshot, done, next_token
 
 pytestmark = pytest.mark.cluster
 RECOVER = "run `quorate recover --database URL --database-schema "

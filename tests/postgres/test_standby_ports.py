@@ -17,9 +17,9 @@ from quorate.router.wire.connection import encode_hello
 from quorate.router.wire.frames import FrameKind
 from tests.helpers.databases import a_cluster, a_server
 from tests.helpers.devprocess import free_port
-from tests.helpers.etcd_requests import KEY, etcd
 from tests.helpers.waiting import GUARD_S, wait_until
 from tests.languages.api import Api
+from tests.postgres.etcd_requests import KEY, etcd
 
 pytestmark = pytest.mark.cluster
 slow = pytest.mark.long("faults")

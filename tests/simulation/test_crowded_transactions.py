@@ -7,8 +7,8 @@ import trio
 
 from quorate.router.slots import slot_of_name
 from tests.helpers.chance import SEED
-from tests.helpers.quiet_streams import tell
 from tests.helpers.slot_order import in_slot_order, names_in_slot_order
+from tests.simulation.quiet_streams import tell
 
 TURNS_A_TIMEOUT = 10
 CALLERS = 3 * TURNS_A_TIMEOUT

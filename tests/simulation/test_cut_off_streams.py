@@ -18,9 +18,9 @@ from quorate.shards.frontends.etcd.wire.messages import decode, encode
 from quorate.shards.frontends.grpc.wire.status import Status
 from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.replica.system.orderings import NOPAXOS, RAFT
-from tests.helpers import quiet_streams
-from tests.helpers.api_reader import ETCD, PORTS, Ended, Reader, simulated_clock  # noqa: F401
-from tests.helpers.quiet_streams import Story
+from tests.simulation import quiet_streams
+from tests.simulation.api_reader import ETCD, PORTS, Ended, Reader, simulated_clock  # noqa: F401
+from tests.simulation.quiet_streams import Story
 
 SILENCE_S = 10
 GROUP = 1

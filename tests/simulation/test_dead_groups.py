@@ -14,7 +14,7 @@ from quorate.primitives.wire.codec import encode_key
 from quorate.primitives.wire.ids import SLOTS, NodeId
 from quorate.router.slots import locate, slot_of_name, slot_of_partition
 from quorate.shards.engine import proven_lookups
-from tests.helpers.quiet_streams import Story
+from tests.simulation.quiet_streams import Story
 
 DOWN = (NodeId(4), NodeId(5))
 KEYS = [f"k{at}" for at in range(60)]

@@ -16,7 +16,7 @@ from quorate.primitives.types.election.handle import Deposed
 from quorate.router.client import holds
 from quorate.router.client.client import Client
 from quorate.router.slots import slot_of_name
-from tests.helpers.quiet_streams import TIMEOUT_S, Story, tell
+from tests.simulation.quiet_streams import TIMEOUT_S, Story, tell
 
 Kind = tuple[Callable[[Client], Handle], Callable[[Any], Awaitable[Held]]]
 """Opens a primitive, and waits for a grant of it that excludes all others."""

@@ -9,7 +9,7 @@ import trio
 
 from quorate.primitives.handles.steps import ConditionFailed, step
 from quorate.primitives.types.election.handle import Deposed, Election, Term
-from tests.helpers.quiet_streams import TIMEOUT_S, Story, tell
+from tests.simulation.quiet_streams import TIMEOUT_S, Story, tell
 
 each_call = pytest.mark.parametrize("how", ["anoint", "demote", "evict"])
 TOLD_S = 0.7

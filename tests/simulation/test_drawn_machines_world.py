@@ -21,7 +21,7 @@ from tests.helpers.chance import SEED, TIMES
 from tests.helpers.drawn_machines.applied import loaded
 from tests.helpers.drawn_machines.calls import Comparison
 from tests.helpers.drawn_machines.classes import Module
-from tests.helpers.quiet_streams import TIMEOUT_S, Story
+from tests.simulation.quiet_streams import TIMEOUT_S, Story
 
 DELAY_S = 60
 """The delay of all timers. It outlasts a round of calls, so that no timer races with a call."""

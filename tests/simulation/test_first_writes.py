@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from quorate.primitives.errors import ConfigMismatch, TypeMismatch
-from tests.helpers.quiet_streams import Story, tell
+from tests.simulation.quiet_streams import Story, tell
 
 
 def test_a_first_write_is_refused_for_another_type_or_configuration() -> None:

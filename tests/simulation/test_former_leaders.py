@@ -13,8 +13,8 @@ import pytest
 
 from quorate.bench.verify.workloads.lock import HELD
 from quorate.primitives.wire.ids import NodeId
-from tests.helpers.cut_off_leader import GROUP, TIMEOUT_MS, Stage
 from tests.mutations.bugs import plant
+from tests.simulation.cut_off_leader import GROUP, TIMEOUT_MS, Stage
 
 KEEPALIVE_MS: Final = TIMEOUT_MS // 3 + TIMEOUT_MS // 12
 """The time within which a client sends a keepalive in any case."""

@@ -6,8 +6,8 @@ import trio
 from quorate import Overloaded
 from quorate.router.session.core import SessionCore
 from quorate.shards.replica.group import conflicts
-from tests.helpers.quiet_streams import tell
 from tests.helpers.slot_order import in_slot_order, names_in_slot_order
+from tests.simulation.quiet_streams import tell
 
 WINDOW = 40_000
 LARGE = bytes(10_000)

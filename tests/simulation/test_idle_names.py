@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from quorate.primitives.wire.limits import HISTORY_AGE_MS, IDLE_CHECK_INTERVAL_MS, LOCK_IDLE_MS
-from tests.helpers.quiet_streams import Story, tell
+from tests.simulation.quiet_streams import Story, tell
 
 LOCK_GONE_S = (IDLE_CHECK_INTERVAL_MS + LOCK_IDLE_MS) / 1000 + 2
 

@@ -20,8 +20,8 @@ from quorate.primitives.types.machine.loading import register
 from quorate.primitives.wire.ids import SLOTS
 from quorate.router.slots import slot_of_name
 from tests.helpers.holdings import HOLDINGS, IDLE_S, result_of
-from tests.helpers.quiet_streams import TIMEOUT_S, Story
 from tests.helpers.room import Room
+from tests.simulation.quiet_streams import TIMEOUT_S, Story
 
 register(Room)
 LONG_S = IDLE_S + 2 * TIMEOUT_S

@@ -22,7 +22,7 @@ from quorate.primitives.handles.handle import run_concurrently
 from quorate.router.client.openers import Openers
 from tests.compat.public_api import COMPILED, describe
 from tests.helpers.public_calls import arguments_for, prepared
-from tests.helpers.zones import PLACES, Zones
+from tests.simulation.zones import PLACES, Zones
 
 pytestmark = pytest.mark.slow
 

@@ -11,9 +11,9 @@ from quorate import ConditionFailed, step
 from quorate.bench.verify.world.network import Weather
 from quorate.primitives.host.two_phase.participant import DEADLINE_MS, TICK_MS
 from quorate.router.slots import slot_of_name
-from tests.helpers.quiet_streams import tell
 from tests.helpers.slot_order import in_slot_order, names_in_slot_order
 from tests.helpers.unfinished_attempts import begin_steps, begin_to_set
+from tests.simulation.quiet_streams import tell
 
 KEYS = range(10)
 ROUND_TRIP_MS = 200

@@ -9,7 +9,7 @@ import trio
 from quorate import step
 from quorate.primitives.wire.codec import encode_key
 from quorate.router.slots import locate
-from tests.helpers.quiet_streams import Story
+from tests.simulation.quiet_streams import Story
 
 
 class Outage:

@@ -16,7 +16,7 @@ from quorate.shards.replica.group.undelivered import MARKS_PER_RECORD, takes_ele
 from quorate.shards.replica.interfaces.requests import NO_REPLY
 from quorate.shards.replica.system.records import begin_move_record, create_group_record
 from tests.helpers.chance import TIMES
-from tests.helpers.cut_off_leader import PATIENCE_MS, TIMEOUT_MS, Stage
+from tests.simulation.cut_off_leader import PATIENCE_MS, TIMEOUT_MS, Stage
 
 QUEUE = "jobs"
 SETTLED_MS = 300

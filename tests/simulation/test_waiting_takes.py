@@ -6,8 +6,8 @@ import pytest
 
 from quorate.primitives.errors import SessionLost
 from quorate.primitives.wire.limits import VALUE_BYTES_MAX
-from tests.helpers.cut_off_leader import PATIENCE_MS, TIMEOUT_MS
 from tests.simulation import test_undelivered_elements as marks
+from tests.simulation.cut_off_leader import PATIENCE_MS, TIMEOUT_MS
 from tests.simulation.test_undelivered_elements import CHANGES, QUEUE, SETTLED_MS, each_change
 
 

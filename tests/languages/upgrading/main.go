@@ -1,4 +1,4 @@
-// Asks an outdated state machine without and with the upgrade, for tests/cluster/test_machine_upgrades.py.
+// Asks an outdated state machine without and with the upgrade, for tests/cluster/state_machines/test_machine_upgrades.py.
 package main
 
 import (

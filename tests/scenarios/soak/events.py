@@ -15,9 +15,9 @@ from typing import Any, Final
 from quorate.primitives.levels import LEVEL
 from quorate.shards.replica.system.hosts import host_of_node
 from tests.helpers.devprocess import CODE, kill_and_wait
-from tests.helpers.starving import starved
 from tests.helpers.waiting import wait_until
 from tests.scenarios.soak.hosts import COMMAND_S, GUEST, NAMES, PATIENCE_S, PROCESSES, USERS, Hosts, pids
+from tests.scenarios.starving import starved
 
 UPGRADE: Final = ("upgrade_host",) * len(NAMES) + ("raise_level", "deploy_lottery")
 AFTER_UPGRADE: Final = ("hang_disk", "drain_host", "starve_host", "change_replicas", "miss_host")

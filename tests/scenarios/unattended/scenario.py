@@ -18,11 +18,11 @@ from quorate.router.client.admin import retry_refused
 from quorate.shards.engine.balancing.absences import COPY_AFTER_S
 from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.replica.system.state import GROUPS_AUTO
-from tests.helpers.starving import starved
 from tests.scenarios.operators.hosts import ZONES
 from tests.scenarios.operators.real import RealSite
 from tests.scenarios.operators.site import CLIENT_PORT, PEER_PORT, Broken, Host
 from tests.scenarios.soak.findings import Findings
+from tests.scenarios.starving import starved
 
 ZONE_OF: Final = {f"n{at + 1}": ZONES[at % len(ZONES)] for at in range(9)}
 FIRST: Final = ("n1", "n2", "n3")

@@ -27,7 +27,7 @@ from quorate.router.tls.certificates import Tls
 from tests.helpers.controller_resources import create, fake, resource
 from tests.helpers.fake_kubernetes import FakeKubernetes, Refused
 from tests.helpers.fake_pods import NAMESPACE, path
-from tests.helpers.kubernetes_errors import NO_ANSWERS
+from tests.unit.ops.kubernetes_errors import NO_ANSWERS
 
 pytestmark = pytest.mark.long("kubernetes")
 SET = path("statefulsets", "shop")

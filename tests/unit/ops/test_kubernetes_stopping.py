@@ -21,8 +21,8 @@ from quorate.ops.kubernetes.first_process import redirect_notices_to_pod_log
 from quorate.ops.kubernetes.leaving import cancel_removal, explain_pending_removal, leave
 from quorate.ops.kubernetes.pods import PodIdentity
 from tests.helpers.devprocess import environment, free_port
-from tests.helpers.kubernetes_errors import NO_ANSWERS
 from tests.helpers.waiting import GUARD_S
+from tests.unit.ops.kubernetes_errors import NO_ANSWERS
 
 PLACE = PodIdentity("q-1", "{pod}")
 HOUR_S = 3600

@@ -16,10 +16,10 @@ from quorate.primitives.wire.ids import GroupId
 from quorate.primitives.wire.records import Expire, encode_expire
 from quorate.router.session.calls import Call
 from quorate.router.session.settings import SessionSettings
-from tests.helpers.router_batches import REFUSALS, Records
 from tests.helpers.router_driver import Driver
 from tests.helpers.router_model import ModelCluster, RandomFaults
-from tests.helpers.router_watches import pinned_map
+from tests.unit.router.router_batches import REFUSALS, Records
+from tests.unit.router.router_watches import pinned_map
 
 SEEDS = 12
 NUMBER, TEXT = encode_key("number"), encode_key("text")

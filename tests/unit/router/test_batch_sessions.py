@@ -22,10 +22,10 @@ from quorate.primitives.wire.records import Expire, encode_answer, encode_expire
 from quorate.router.session.calls import Call
 from quorate.router.session.settings import SessionSettings
 from tests.helpers.chance import TIMES
-from tests.helpers.router_batches import REFUSALS, Records
 from tests.helpers.router_driver import Driver, counter, home, number, spread_map
 from tests.helpers.router_model import ModelCluster, RandomFaults
-from tests.helpers.router_watches import connected, events, keys, pinned_map, put, watch
+from tests.unit.router.router_batches import REFUSALS, Records
+from tests.unit.router.router_watches import connected, events, keys, pinned_map, put, watch
 
 pytestmark = pytest.mark.slow
 

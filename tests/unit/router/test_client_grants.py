@@ -10,11 +10,11 @@ from quorate.primitives.types.counter.machine import Op as CounterOp
 from quorate.router.client.driver import ClientDriver
 from quorate.router.session.calls import Call
 from tests.helpers.loops import both_loops
-from tests.helpers.moving_model import MovingCluster
 from tests.helpers.router_driver import counter
 from tests.helpers.router_model import ModelCluster
 from tests.helpers.router_server import serving, until
 from tests.helpers.waiting import GUARD_S
+from tests.unit.router.moving_model import MovingCluster
 
 pytestmark = pytest.mark.slow
 

@@ -25,9 +25,9 @@ from quorate.router.session.leasing.leases import SlotLease
 from quorate.router.session.network.connections import REFRESH_MS
 from quorate.router.session.settings import SessionSettings
 from tests.helpers.chance import TIMES
-from tests.helpers.moving_model import Cell, MovingCluster
 from tests.helpers.router_driver import Driver, counter, lock, number, spread_map
 from tests.helpers.router_model import RandomFaults
+from tests.unit.router.moving_model import Cell, MovingCluster
 
 pytestmark = pytest.mark.slow
 

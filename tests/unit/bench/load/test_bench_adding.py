@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from quorate.bench.load.runs.adding import add_runs
 from quorate.bench.load.runs.recording import CallTally
 from quorate.bench.load.runs.results import Measurement, Run, Shape
-from tests.helpers.bench_runs import MACHINE
+from tests.unit.bench.load.bench_runs import MACHINE
 
 pytestmark = pytest.mark.long("laboratory")
 

@@ -21,8 +21,8 @@ from quorate.bench.load.runs.recording import BEGUN_LINE, ENDED_LINE, LoaderArgu
 from quorate.bench.load.runs.results import Measurement, Run, Shape, read_run
 from quorate.bench.load.runs.runner import run_load
 from quorate.bench.load.runs.summary import print_summary
-from tests.helpers.bench_runs import MACHINE, measurement
 from tests.helpers.waiting import GUARD_S
+from tests.unit.bench.load.bench_runs import MACHINE, measurement
 
 ONE = Shape(workload="write", callers=64)
 FLEET = Shape(workload="write", callers=64, clients=64)

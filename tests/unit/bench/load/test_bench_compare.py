@@ -23,7 +23,7 @@ from quorate.bench.load.runs.medians import (
 )
 from quorate.bench.load.runs.results import Load, Measurement, Run, Shape, SubjectInfo, read_run, write_run
 from quorate.ops.cli import app
-from tests.helpers.bench_runs import MACHINE, measurement, run
+from tests.unit.bench.load.bench_runs import MACHINE, measurement, run
 
 pytestmark = pytest.mark.long("laboratory")
 Ran = Callable[..., tuple[int, str, str]]

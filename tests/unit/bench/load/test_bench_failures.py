@@ -16,7 +16,7 @@ from quorate.bench.load.runs.panels import split_into_segments
 from quorate.bench.load.runs.results import Calls, Failed, Interval, Load, Run, Shape, write_run
 from quorate.bench.load.runs.summary import print_summary
 from quorate.ops.cli import app
-from tests.helpers.bench_runs import measurement, run
+from tests.unit.bench.load.bench_runs import measurement, run
 
 pytestmark = pytest.mark.long("laboratory")
 WRITE = Shape(workload="write", callers=64)

@@ -17,7 +17,7 @@ from quorate.bench.load.runs.ratios import STRICT_CONFIDENCE, USUAL_CONFIDENCE, 
 from quorate.bench.load.runs.results import Shape, write_run
 from quorate.bench.load.runs.summary import print_summary
 from quorate.ops.cli import app
-from tests.helpers.bench_runs import measurement, run
+from tests.unit.bench.load.bench_runs import measurement, run
 
 WRITE = Shape(workload="write", callers=64)
 TRIALS = 2000

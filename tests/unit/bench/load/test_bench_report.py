@@ -18,7 +18,7 @@ from quorate.bench.load.runs.panels import find_sweeps, latency_by_nines, merge_
 from quorate.bench.load.runs.plots import Axis, Bar, Point, Series, plot_bars, plot_curves
 from quorate.bench.load.runs.results import Run, Shape, write_run
 from quorate.ops.cli import app
-from tests.helpers.bench_runs import MACHINE, latencies, measurement, run, svg
+from tests.unit.bench.load.bench_runs import MACHINE, latencies, measurement, run, svg
 
 pytestmark = pytest.mark.long("laboratory")
 Ran = Callable[..., tuple[int, str, str]]

@@ -22,7 +22,7 @@ from quorate.primitives.wire.records import (
 )
 from quorate.primitives.wire.transaction_records import Part, PartKind, encode_parts
 from tests.helpers.local_group import Group, small_group
-from tests.helpers.moving_groups import hand_over
+from tests.unit.primitives.host.moving_groups import hand_over
 
 MARKER = encode_marker(Marker(bytes(8)))
 TYPE = 200

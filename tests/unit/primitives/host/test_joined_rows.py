@@ -40,7 +40,7 @@ from quorate.primitives.wire.records import (
     encode_slots,
 )
 from tests.helpers.chance import TIMES
-from tests.helpers.moving_groups import Group
+from tests.unit.primitives.host.moving_groups import Group
 
 ME, OTHER = b"m" * 16, b"o" * 16
 

@@ -9,7 +9,7 @@ import pytest
 
 from quorate.primitives.wire.codec import encode_key, encode_value
 from quorate.primitives.wire.records import SessionOp, Type
-from tests.helpers.moving_groups import Client, Seen, World
+from tests.unit.primitives.host.moving_groups import Client, Seen, World
 
 MAP, COUNTER, LOCK, VALUE, SET, QUEUE, ELECTION, LIST = range(16, 24)
 _TYPES = tuple(range(16, 24))

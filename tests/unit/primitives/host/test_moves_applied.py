@@ -38,7 +38,7 @@ from quorate.primitives.wire.records import (
     encode_slots,
 )
 from tests.helpers.local_group import MemoryRows
-from tests.helpers.moving_groups import Moving, World, hand_over
+from tests.unit.primitives.host.moving_groups import Moving, World, hand_over
 
 LOCK, MAP = 18, 16
 KEY, VALUE = encode_key("k"), encode_value(1)

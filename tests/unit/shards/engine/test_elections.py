@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from quorate.raftgroup.types import MessageKind
-from tests.helpers.slow_engines import NODES, SlowNodes
+from tests.unit.shards.engine.slow_engines import NODES, SlowNodes
 
 GROUPS = 100
 MESSAGE_MS = 0.9

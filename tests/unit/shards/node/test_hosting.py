@@ -11,8 +11,8 @@ import trio
 from quorate.shards.node.hosting import Host
 from quorate.shards.replica.interfaces.effects import Effects
 from quorate.shards.replica.interfaces.store import StoreFailed
-from tests.helpers.driver_rig import Rig
 from tests.helpers.waiting import GUARD_S
+from tests.unit.shards.node.driver_rig import Rig
 
 
 def hosted(test):

@@ -10,8 +10,8 @@ from quorate.primitives.wire.ids import NodeId
 from quorate.shards.node.loops import HOLD_MS
 from quorate.shards.replica.interfaces.effects import Effects
 from quorate.shards.replica.interfaces.store import StoreFailed
-from tests.helpers.driver_rig import Rig
 from tests.helpers.waiting import GUARD_S
+from tests.unit.shards.node.driver_rig import Rig
 
 
 async def test_every_effect_is_carried_out(autojump_clock: trio.testing.MockClock) -> None:

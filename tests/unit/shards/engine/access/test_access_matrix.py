@@ -38,7 +38,7 @@ from quorate.shards.engine.access.alarms import ALARM, ETCD
 from quorate.shards.replica.system.access import ANY_TYPE, Grant, Right
 from quorate.shards.replica.system.records import role_record, user_record
 from tests.fuzz.asking import GROUP, ID
-from tests.helpers.users_stage import (
+from tests.unit.shards.engine.access.users_stage import (
     ADMIN,
     FAR,
     READ,

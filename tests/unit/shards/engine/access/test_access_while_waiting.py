@@ -21,7 +21,7 @@ from quorate.shards.engine.engine import Engine
 from quorate.shards.replica.interfaces.requests import NodePart, Origin
 from quorate.shards.replica.system.records import revoke_record, role_record, token_record, user_record
 from tests.fuzz.asking import GROUP
-from tests.helpers.users_stage import FAR, READ, TOKEN, USERS, WRITE, Users, operations
+from tests.unit.shards.engine.access.users_stage import FAR, READ, TOKEN, USERS, WRITE, Users, operations
 
 pytestmark = pytest.mark.interpreted
 

@@ -9,7 +9,7 @@ from quorate.router.wire.frames import FrameKind
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.replica.interfaces.surroundings import NoProcess
 from quorate.shards.replica.system.records import access_switch_record, expiry_record, token_record
-from tests.helpers.users_stage import TOKEN, Users
+from tests.unit.shards.engine.access.users_stage import TOKEN, Users
 
 pytestmark = [pytest.mark.interpreted, pytest.mark.long("scenarios")]
 

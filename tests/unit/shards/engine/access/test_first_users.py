@@ -13,8 +13,8 @@ from quorate.shards.node.parts import has_unapplied_users
 from quorate.shards.replica.system.access import ADMIN_GRANT, NO_ACCESS, Access, Grant, Right
 from quorate.shards.replica.system.placement import LEVEL_UNKNOWN
 from quorate.shards.replica.system.records import user_record
-from tests.helpers.administered import CLIENT, Administered
 from tests.helpers.stepped_engines import SETTINGS, Engines
+from tests.unit.shards.engine.administered import CLIENT, Administered
 
 SECURED = Access(True, {"root": ("admin",)}, {}, {})
 

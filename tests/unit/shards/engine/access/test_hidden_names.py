@@ -14,7 +14,7 @@ from quorate.primitives.wire.records import Answer, Query, Read, Type, encode_qu
 from quorate.shards.replica.system.access import Grant, Right
 from quorate.shards.replica.system.records import role_record, user_record
 from tests.fuzz.asking import GROUP
-from tests.helpers.users_stage import FAR, Users
+from tests.unit.shards.engine.access.users_stage import FAR, Users
 
 pytestmark = pytest.mark.interpreted
 

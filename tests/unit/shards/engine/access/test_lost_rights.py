@@ -15,8 +15,8 @@ from quorate.shards.engine.access.audit import Caller
 from quorate.shards.engine.admin import group_admin
 from quorate.shards.replica.interfaces.requests import NodePart
 from tests.fuzz.asking import GROUP
-from tests.helpers.lost_rights import Client
-from tests.helpers.users_stage import FAR, Users
+from tests.unit.shards.engine.access.lost_rights import Client
+from tests.unit.shards.engine.access.users_stage import FAR, Users
 
 pytestmark = [pytest.mark.interpreted, pytest.mark.long("scenarios")]
 

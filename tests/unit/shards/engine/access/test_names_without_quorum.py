@@ -13,7 +13,7 @@ from quorate.router.slots import slot_of_partition
 from quorate.shards.replica.system.access import Grant, Right
 from quorate.shards.replica.system.records import role_record, user_record
 from tests.fuzz.asking import GROUP
-from tests.helpers.users_stage import FAR, Users
+from tests.unit.shards.engine.access.users_stage import FAR, Users
 
 pytestmark = pytest.mark.interpreted
 

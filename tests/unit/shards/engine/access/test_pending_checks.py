@@ -12,8 +12,8 @@ from quorate.router.wire.frames import HEADER_BYTES, FrameKind, decode_control, 
 from quorate.shards.engine.access.audit import Caller
 from quorate.shards.replica.system.access import NO_ACCESS
 from tests.fuzz.asking import GROUP
-from tests.helpers.lost_rights import Client
-from tests.helpers.users_stage import FAR, Users
+from tests.unit.shards.engine.access.lost_rights import Client
+from tests.unit.shards.engine.access.users_stage import FAR, Users
 
 pytestmark = [pytest.mark.interpreted, pytest.mark.long("scenarios")]
 

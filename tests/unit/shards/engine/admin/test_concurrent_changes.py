@@ -12,7 +12,7 @@ from quorate.shards.engine.access.audit import Caller
 from quorate.shards.engine.access.control import READ_ONLY_OPERATIONS
 from quorate.shards.replica.system.quotas import read_quotas
 from quorate.shards.replica.system.timing import timing_of
-from tests.helpers.administered_stage import Administered, Request
+from tests.unit.shards.engine.admin.administered_stage import Administered, Request
 
 pytestmark = pytest.mark.interpreted
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.primitives.wire.ids import SYSTEM_GROUP
-from tests.helpers.administered_stage import Administered
+from tests.unit.shards.engine.admin.administered_stage import Administered
 
 pytestmark = pytest.mark.interpreted
 

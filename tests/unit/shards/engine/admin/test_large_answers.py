@@ -1,7 +1,7 @@
 """An administrator gets a large answer at every node, not only at the leader."""
 
 from quorate.shards.engine.admin.outcome import WRONG_ARGUMENTS
-from tests.helpers.administered import Administered
+from tests.unit.shards.engine.administered import Administered
 
 
 def test_every_node_lists_more_users_than_one_message_holds():

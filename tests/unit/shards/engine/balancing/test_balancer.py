@@ -5,7 +5,7 @@ from __future__ import annotations
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.shards.replica.system.records import member_record, setting_record
 from quorate.shards.replica.system.state import NodeState, ReplicaRole, Setting
-from tests.helpers.administered import Administered
+from tests.unit.shards.engine.administered import Administered
 
 
 def test_a_cluster_of_one_grows_to_three_and_shrinks_to_two() -> None:

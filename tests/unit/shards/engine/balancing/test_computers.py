@@ -14,7 +14,15 @@ from quorate.shards.replica.system.hosts import host_of_node, process_name
 from quorate.shards.replica.system.state import NodeState, PlacedReplica, ReplicaRole
 from tests.helpers.chance import TIMES
 from tests.helpers.planned_clusters import CALM, MANY, apart, become, counts, founded, joined
-from tests.helpers.planned_hosts import broken, names, nodes_of, renamed, settled, voters, with_processes
+from tests.unit.shards.engine.balancing.planned_hosts import (
+    broken,
+    names,
+    nodes_of,
+    renamed,
+    settled,
+    voters,
+    with_processes,
+)
 
 
 def of_computers(count, processes, groups, **options):

@@ -6,8 +6,8 @@ from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
 from quorate.shards.engine.balancing.planner import place_new_group, plan
 from quorate.shards.engine.balancing.steps import Observations
 from quorate.shards.replica.system.records import member_record
-from tests.helpers.administered import Administered
 from tests.helpers.planned_clusters import MANY, apart, counts, founded, joined, settled
+from tests.unit.shards.engine.administered import Administered
 
 
 def terms(engines):

@@ -11,7 +11,7 @@ from quorate.primitives.levels import LEVEL
 from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP
 from quorate.shards.replica.system.records import setting_record
 from quorate.shards.replica.system.state import NodeState, Setting
-from tests.helpers.administered import Administered
+from tests.unit.shards.engine.administered import Administered
 
 GROW_AFTER_MS = 5000
 LONG_MS = 45_000

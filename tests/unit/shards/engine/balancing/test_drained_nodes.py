@@ -3,7 +3,7 @@
 import pytest
 
 from quorate.primitives.wire.ids import SYSTEM_GROUP
-from tests.helpers.administered import Administered
+from tests.unit.shards.engine.administered import Administered
 
 
 def test_a_drained_node_leads_nothing_even_after_a_restart_until_it_is_undrained():

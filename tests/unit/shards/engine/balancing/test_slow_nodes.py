@@ -9,7 +9,7 @@ from quorate.shards.engine.balancing.slow_nodes import FORGET_S, HOLD_S, find_sl
 from quorate.shards.engine.balancing.steps import Observations
 from quorate.shards.engine.health.drains import find_drain_problems
 from quorate.shards.replica.system.drains import drained_nodes
-from tests.helpers.administered import Administered
+from tests.unit.shards.engine.administered import Administered
 
 WELL, STARVED, SLOW_DISK = Period(1, 10, 100), Period(1, 800, 80), Period(120, 10, 100)
 HOSTS = {1: "a", 2: "b", 3: "c"}

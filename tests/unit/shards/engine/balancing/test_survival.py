@@ -24,10 +24,10 @@ from quorate.shards.engine.health.copying import describe_copy_delay, find_disk_
 from quorate.shards.engine.health.placement import describe_absent_nodes
 from quorate.shards.replica.interfaces.room import Room
 from quorate.shards.replica.system.state import NodeState, PlacedReplica, ReplicaRole
-from tests.helpers.administered import Administered
 from tests.helpers.chance import TIMES
 from tests.helpers.planned_clusters import CALM, MANY, become, counts, founded, joined
-from tests.helpers.planned_hosts import broken, nodes_of, settled, with_processes
+from tests.unit.shards.engine.administered import Administered
+from tests.unit.shards.engine.balancing.planned_hosts import broken, nodes_of, settled, with_processes
 
 
 def in_zones(zones, **options):

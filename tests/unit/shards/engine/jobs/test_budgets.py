@@ -26,7 +26,7 @@ from quorate.shards.engine.admin.observing import PRIMITIVE
 from quorate.shards.node.stored_bytes import StoredBytes
 from quorate.shards.replica.group.hashing import Nonce
 from quorate.shards.replica.system.records import level_record
-from tests.helpers.slot_move_engines import A, B, Caller, Stage
+from tests.unit.shards.engine.jobs.slot_move_engines import A, B, Caller, Stage
 
 SESSION = b"in many slots..."
 LARGE = bytes(VALUE_BYTES_MAX)

@@ -16,7 +16,7 @@ from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, SYSTEM_GROUP, Gr
 from quorate.primitives.wire.records import Answer, Close, Query, Read, Type, encode_close, encode_query
 from quorate.router.wire.frames import HEADER_BYTES, FrameKind, decode_control, encode_control
 from quorate.shards.replica.system.placement import Placement
-from tests.helpers.slot_move_engines import A, B, Counting, Filling, Locking, Stage
+from tests.unit.shards.engine.jobs.slot_move_engines import A, B, Counting, Filling, Locking, Stage
 
 
 def test_slots_move_with_their_rows_and_the_numbers_of_sessions() -> None:

@@ -10,7 +10,7 @@ from quorate.primitives.wire.events import EventKind
 from quorate.primitives.wire.ids import PrimitiveId, Revision
 from quorate.primitives.wire.records import Open, encode_answer, encode_open
 from quorate.router.wire.watchframes import WatchFlag
-from tests.helpers.watch_stage import Stage, number
+from tests.unit.shards.engine.watches.watch_stage import Stage, number
 
 pytestmark = pytest.mark.interpreted
 

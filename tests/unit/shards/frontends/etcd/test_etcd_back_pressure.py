@@ -26,8 +26,8 @@ from quorate.shards.frontends.grpc.wire.connection import (
     Call,
 )
 from quorate.shards.frontends.grpc.wire.status import Status
-from tests.helpers.etcd_port import Dialed, serving
 from tests.helpers.grpcclient import GrpcClient
+from tests.unit.shards.frontends.etcd_port import Dialed, serving
 
 RANGE = b"/etcdserverpb.KV/Range"
 WATCH = b"/etcdserverpb.Watch/Watch"

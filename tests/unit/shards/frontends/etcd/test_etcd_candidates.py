@@ -10,7 +10,7 @@ from quorate.shards.frontends.etcd.services.candidates import Observer, WaitQueu
 from quorate.shards.frontends.etcd.wire.messages import decode
 from quorate.shards.frontends.etcd.wire.refusals import TOO_MANY_REQUESTS
 from quorate.shards.frontends.grpc.calls import Failure
-from tests.helpers.etcd_stage import Client, Stage, settle, staged
+from tests.unit.shards.frontends.etcd.etcd_stage import Client, Stage, settle, staged
 
 
 class Lock:

@@ -19,8 +19,8 @@ from quorate.shards.frontends.gate.host_names import OwnHosts
 from quorate.shards.frontends.grpc.calls import Failure, Peer
 from quorate.shards.frontends.grpc.methods import Exchange
 from quorate.shards.frontends.grpc.wire.status import Status
-from tests.helpers.etcd_port import Dialed, Service, Stage, serving
 from tests.helpers.grpcclient import GrpcClient, Reply
+from tests.unit.shards.frontends.etcd_port import Dialed, Service, Stage, serving
 
 Headers = list[tuple[bytes, bytes]]
 

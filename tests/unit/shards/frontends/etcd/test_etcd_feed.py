@@ -14,7 +14,7 @@ from quorate.shards.frontends.etcd.watching import backlog, feed, watches
 from quorate.shards.frontends.etcd.watching.slices import SLICE_STEPS
 from quorate.shards.frontends.etcd.watching.spans import SpanIndex
 from quorate.shards.frontends.etcd.wire.refusals import TOO_MANY_REQUESTS
-from tests.helpers.etcd_stage import PROGRESS_S, settle, staged
+from tests.unit.shards.frontends.etcd.etcd_stage import PROGRESS_S, settle, staged
 
 LARGE = bytes(1_200_000)
 

@@ -38,7 +38,7 @@ from quorate.shards.frontends.etcd.watching.slices import WorkBudget
 from quorate.shards.frontends.etcd.wire import answers
 from quorate.shards.frontends.etcd.wire.messages import decode, encode
 from quorate.shards.frontends.grpc.calls import Failure
-from tests.helpers.space_port import SpacePort
+from tests.unit.shards.frontends.etcd.space_port import SpacePort
 
 ALL = b"\0"
 IS_EMPTY = EtcdCheck(b"k", EtcdTarget.CREATE, EtcdRelation.EQUAL, 0, range_end=b"l")

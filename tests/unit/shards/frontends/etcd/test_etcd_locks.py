@@ -15,7 +15,7 @@ from quorate.shards.frontends.etcd.services import leases, locks
 from quorate.shards.frontends.etcd.wire.messages import CLASSES
 from quorate.shards.frontends.etcd.wire.refusals import PERMISSION_DENIED, refusal
 from quorate.shards.frontends.grpc.calls import Failure
-from tests.helpers.space_port import SpacePort
+from tests.unit.shards.frontends.etcd.space_port import SpacePort
 
 
 class SlowPort(SpacePort):

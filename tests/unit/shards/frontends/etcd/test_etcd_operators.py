@@ -28,8 +28,8 @@ from quorate.shards.logs import log
 from quorate.shards.node import maintenance
 from quorate.shards.node.offline.restoring import RestoreOptions
 from tests.helpers.etcd_client import EtcdClient, Refused
-from tests.helpers.etcd_node import Node, running
 from tests.helpers.waiting import GUARD_S, wait_until
+from tests.unit.shards.frontends.etcd_node import Node, running
 
 pytestmark = pytest.mark.cluster
 DENIED = "etcdserver: permission denied"

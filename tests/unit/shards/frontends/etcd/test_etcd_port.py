@@ -15,8 +15,8 @@ from quorate.router.tls.certificates import Credentials, Tls
 from quorate.shards.frontends.gate.connection_limits import UNREAD_BYTES_MAX, ClientLimits
 from quorate.shards.frontends.grpc import port as port_module
 from quorate.shards.frontends.grpc.wire.status import Status
-from tests.helpers.etcd_port import Dialed, Stage, serving
 from tests.helpers.grpcclient import GrpcClient, Reply
+from tests.unit.shards.frontends.etcd_port import Dialed, Stage, serving
 
 
 @pytest.mark.parametrize("polled", [False, True])

@@ -16,7 +16,7 @@ from quorate.shards.frontends.etcd.services import keys
 from quorate.shards.frontends.etcd.services.cluster import Cluster
 from quorate.shards.frontends.etcd.wire.messages import Message, decode, encode
 from quorate.shards.frontends.grpc.calls import Failure
-from tests.helpers.space_port import SpacePort
+from tests.unit.shards.frontends.etcd.space_port import SpacePort
 
 RANGE = {"key": b"k", "range_end": b"l"}
 TARGETS = ("key", "version", "create_revision", "mod_revision", "value")

@@ -17,7 +17,7 @@ from quorate.primitives.types.etcd.machine_revisions import GRACE_MS, HOLD_MS
 from quorate.primitives.types.etcd.wire import EtcdFlag, EtcdRange, Refusal
 from quorate.shards.frontends.etcd.space import KeySpace
 from quorate.shards.frontends.grpc.calls import Failure
-from tests.helpers.space_port import SpacePort
+from tests.unit.shards.frontends.etcd.space_port import SpacePort
 
 LARGE = b"x" * 100_000
 """A page has two such values."""

@@ -26,11 +26,11 @@ from quorate.shards.frontends.gate.gate import Denied, Gate
 from quorate.shards.frontends.grpc.wire.status import Status
 from quorate.shards.replica.system.access import Access
 from quorate.shards.replica.system.timing import DEFAULT_TIMING
-from tests.helpers.etcd_port import serving
-from tests.helpers.gates import gate_of, older_token
 from tests.helpers.grpcclient import prefixed
 from tests.helpers.odd_certificates import common_name, der, sign
 from tests.helpers.router_server import until
+from tests.unit.shards.frontends.etcd_port import serving
+from tests.unit.shards.frontends.gate.gates import gate_of, older_token
 
 
 class Visits:

@@ -13,7 +13,7 @@ from quorate.shards.frontends.gate.cluster_news import ClusterNews
 from quorate.shards.frontends.gate.gate import CHECK_S, LOCAL_CALLER, NO_NEWS, START_S, Gate, Pass
 from quorate.shards.replica.system.access import NO_ACCESS, Access
 from quorate.shards.replica.system.timing import DEFAULT_TIMING
-from tests.helpers.gates import gate_of, older_token
+from tests.unit.shards.frontends.gate.gates import gate_of, older_token
 
 HERE, THERE = Caller("10.0.0.1"), Caller("10.0.0.2")
 

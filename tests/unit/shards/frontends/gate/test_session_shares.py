@@ -15,8 +15,8 @@ from quorate.shards.frontends.etcd import gateway
 from quorate.shards.frontends.gate.connection_limits import ClientLimits, SessionShares
 from tests.helpers.devprocess import free_port
 from tests.helpers.etcd_client import Refused
-from tests.helpers.etcd_node import running
 from tests.languages.api import Api, Failed, Stream, message
+from tests.unit.shards.frontends.etcd_node import running
 
 pytestmark = pytest.mark.cluster
 

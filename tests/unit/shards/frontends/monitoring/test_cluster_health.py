@@ -18,7 +18,7 @@ from quorate.shards.engine.health.verdict import collect_findings
 from quorate.shards.engine.health.wording import Reason
 from quorate.shards.frontends.monitoring.dashboard.overview import Overview
 from quorate.shards.frontends.monitoring.observer import PollResult
-from tests.helpers.node_answers import NODE, answer
+from tests.unit.shards.frontends.monitoring.node_answers import NODE, answer
 
 NODES = [
     {"node": node, "name": f"n{node}", "client": f"n{node}:1", "connected": node < 3} for node in range(1, 6)

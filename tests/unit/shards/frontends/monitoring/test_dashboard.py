@@ -27,9 +27,9 @@ from quorate.shards.replica.telemetry.counts import Counts
 from quorate.shards.replica.telemetry.journal import RecentEvents
 from tests.helpers.dashboard_page import Page
 from tests.helpers.devprocess import free_port
-from tests.helpers.node_answers import NODE
 from tests.helpers.stepped_engines import Engines
 from tests.helpers.waiting import guard_each_wait
+from tests.unit.shards.frontends.monitoring.node_answers import NODE
 
 EVIL = "<script>alert(1)</script>\u202e\"'&"
 

@@ -26,8 +26,8 @@ from quorate.shards.storage.database.ports import Ports
 from quorate.shards.storage.database.precedence import TakeoverPriority
 from quorate.shards.storage.database.roles import RoleSettings
 from tests.helpers.devprocess import ROOT
-from tests.helpers.node_answers import answer
 from tests.helpers.planned_clusters import founded
+from tests.unit.shards.frontends.monitoring.node_answers import answer
 
 pytestmark = pytest.mark.interpreted
 HEAD = Record(9, bytes(16), bytes(16), 1, 1)

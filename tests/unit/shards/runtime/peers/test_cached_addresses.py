@@ -7,8 +7,8 @@ from dataclasses import replace
 import pytest
 
 from quorate.shards.runtime.peers.awaited import AwaitedPeers, peers_found_by_dns
-from tests.helpers.mux_places import QUICK, log, places
 from tests.helpers.router_server import until
+from tests.unit.shards.runtime.peers.mux_places import QUICK, log, places
 
 TIMING = replace(QUICK, missing_s=0.01, missing_s_max=0.05, awaited_s=3600)
 

@@ -8,9 +8,9 @@ import trio
 
 from quorate.router.tls.certificates import Credentials
 from quorate.shards.runtime.process.certificate import revocation_warning
-from tests.helpers.mux_places import QUICK, places
 from tests.helpers.pki import CLIENT, SERVER, Signed
 from tests.helpers.waiting import GUARD_S
+from tests.unit.shards.runtime.peers.mux_places import QUICK, places
 
 BOTH = SERVER, CLIENT
 

@@ -33,8 +33,8 @@ from quorate.shards.runtime.peers.handshake import (
     encode_refused,
 )
 from tests.helpers.frame_stream import FrameStream
-from tests.helpers.mux_places import QUICK, Owner, Place, log, places
 from tests.helpers.waiting import GUARD_S
+from tests.unit.shards.runtime.peers.mux_places import QUICK, Owner, Place, log, places
 
 IMPATIENT = replace(QUICK, silent_beats_max=20)
 """The node counts beats, not seconds, so a stall of the event loop adds only one."""

@@ -31,11 +31,11 @@ from quorate.shards.engine.health.rates import build_frame
 from quorate.shards.runtime.peers.mux import Mux, MuxTiming
 from quorate.shards.runtime.process.config import Address
 from tests.helpers.devprocess import COMMAND, environment, free_port
-from tests.helpers.mux_places import Owner
 from tests.helpers.replicas import configs, members
 from tests.helpers.router_model import ModelCluster
 from tests.helpers.router_server import ModelServer, until
 from tests.helpers.waiting import GUARD_S
+from tests.unit.shards.runtime.peers.mux_places import Owner
 
 Silent = Callable[[str], int]
 

@@ -17,8 +17,8 @@ import pytest
 from quorate.primitives.wire.ids import GroupId
 from quorate.shards.storage.store.directory import InUse, StoreDirectory
 from tests.helpers.devprocess import free_port
-from tests.helpers.opened_store import Opened, put
 from tests.helpers.running_node import a_config, running
+from tests.unit.shards.storage.store.opened_store import Opened, put
 
 pytestmark = pytest.mark.slow
 

@@ -19,8 +19,8 @@ from quorate.shards.storage.store.reclaiming.reclaimer import Reclaimer
 from quorate.shards.storage.store.reclaiming.removals import ROWS_MIN, TABLE_BYTES, Removals, Span, TableFile
 from quorate.shards.storage.store.reclaiming.scan_timing import SCANS_PER_SAMPLE, ScanTiming
 from quorate.shards.storage.store.rocks import RocksStore
-from tests.helpers.opened_store import GROUP, Opened, append, create, put
 from tests.helpers.waiting import GUARD_S, wait_until
+from tests.unit.shards.storage.store.opened_store import GROUP, Opened, append, create, put
 
 KEYS = [b"k%08d" % number for number in range(2000)]
 TABLES = [TableFile(str(at), 2, bytes([at]), bytes([at, 255]), TABLE_BYTES, 0) for at in range(1, 200)]

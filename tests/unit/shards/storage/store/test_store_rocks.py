@@ -17,7 +17,16 @@ from quorate.raftgroup.types import Entry, EntryKind, HardState, Index, Membersh
 from quorate.shards.replica.interfaces.store import ReplicaIdentity, StoredReplica, StoreFailed
 from quorate.shards.storage.store.directory import StoreDirectory
 from quorate.shards.storage.store.rocks import RocksStore, StoreSettings
-from tests.helpers.opened_store import GROUP, MEMBERS, Opened, append, create, entries, log_of, put
+from tests.unit.shards.storage.store.opened_store import (
+    GROUP,
+    MEMBERS,
+    Opened,
+    append,
+    create,
+    entries,
+    log_of,
+    put,
+)
 
 
 @pytest.fixture

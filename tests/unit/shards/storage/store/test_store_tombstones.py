@@ -9,7 +9,16 @@ import pytest
 from quorate.primitives.wire.ids import GroupId
 from quorate.raftgroup.types import HardState, Index, ReplicaId, Term
 from quorate.shards.replica.interfaces.store import ReplicaIdentity, StoredReplica
-from tests.helpers.opened_store import GROUP, MEMBERS, Opened, append, create, entries, log_of, put
+from tests.unit.shards.storage.store.opened_store import (
+    GROUP,
+    MEMBERS,
+    Opened,
+    append,
+    create,
+    entries,
+    log_of,
+    put,
+)
 
 NEIGHBOURS = (GROUP - 1, GROUP + 1)
 

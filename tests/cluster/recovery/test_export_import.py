@@ -32,7 +32,7 @@ pytestmark = pytest.mark.cluster
 
 HOUR = 3_600_000
 HEADER = {"format": "quorate-export", "version": 1}
-FIXTURES = Path(__file__).parents[1] / "fixtures"
+FIXTURES = Path(__file__).parents[2] / "fixtures"
 BIG = 2**53 + 3
 FRAGILE = [2.0**60, 2**53, 2**63 - 1, -(2**63), {"at": [BIG]}]
 """Values that jq or JavaScript would round as plain JSON."""

@@ -18,8 +18,8 @@ import pytest
 import quorate.blocking
 from quorate import QuorateError, SessionLost
 from quorate.primitives.runtime import cancelling, checks, frames, swallowing
+from tests.cluster.held_blocks import Delegating, blocks_of, check_free, connected, rows
 from tests.helpers.devprocess import ROOT, environment
-from tests.helpers.held_blocks import Delegating, blocks_of, check_free, connected, rows
 from tests.helpers.loops import both_loops
 from tests.helpers.waiting import GUARD_S
 
@@ -28,18 +28,18 @@ pytestmark = pytest.mark.cluster
 CLIENT_TESTS = (
     "tests/blocking/test_calls.py",
     "tests/blocking/test_interrupted_calls.py",
-    "tests/cluster/test_blocks_left_elsewhere.py",
-    "tests/cluster/test_cached_maps.py",
-    "tests/cluster/test_every_style.py",
-    "tests/cluster/test_lost_blocks.py",
-    "tests/unit/primitives/test_election_handle.py",
-    "tests/unit/primitives/test_group_handle.py",
-    "tests/unit/primitives/test_latch_and_barrier.py",
-    "tests/unit/primitives/test_lock_handle.py",
-    "tests/unit/primitives/test_locks.py",
-    "tests/unit/primitives/test_read_write_lock.py",
-    "tests/unit/primitives/test_semaphore.py",
-    "tests/unit/primitives/test_work_queue_handle.py",
+    "tests/cluster/locks/test_blocks_left_elsewhere.py",
+    "tests/cluster/watches/test_cached_maps.py",
+    "tests/cluster/calls/test_every_style.py",
+    "tests/cluster/locks/test_lost_blocks.py",
+    "tests/unit/primitives/locks/test_election_handle.py",
+    "tests/unit/primitives/groups/test_group_handle.py",
+    "tests/unit/primitives/locks/test_latch_and_barrier.py",
+    "tests/unit/primitives/locks/test_lock_handle.py",
+    "tests/unit/primitives/locks/test_locks.py",
+    "tests/unit/primitives/locks/test_read_write_lock.py",
+    "tests/unit/primitives/locks/test_semaphore.py",
+    "tests/unit/primitives/work_queues/test_work_queue_handle.py",
     "tests/unit/router/test_client_asyncio.py",
     "tests/unit/router/test_client_grants.py",
 )

@@ -16,7 +16,7 @@ from quorate.shards.node.offline import recovering
 from quorate.shards.replica.system.hosts import NAME_TAKEN
 from quorate.shards.storage.store.directory import DirectoryRefused, StoreDirectory, read_node_name
 from quorate.shards.storage.store.rocks import RocksStore
-from tests.helpers.computers import NAMES, Computers, computers_of, even
+from tests.cluster.computers import NAMES, Computers, computers_of, even
 from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("faults")]

@@ -11,7 +11,7 @@ from quorate.router.wire.frames import HEADER_BYTES, FrameKind, encode_control, 
 from quorate.shards.replica.system.access import ANY_TYPE, Grant
 from quorate.shards.replica.system.records import role_record, user_record
 from tests.fuzz.asking import GROUP
-from tests.helpers.users_stage import USERS, WRITE, Users
+from tests.unit.shards.engine.access.users_stage import USERS, WRITE, Users
 
 HOUR_MS = 3_600_000
 LOCK = locks.LockMachine.TYPE

@@ -18,8 +18,8 @@ from quorate.router.addresses import split_address
 from quorate.router.client.client import attach
 from quorate.router.links.link import SocketLink
 from quorate.shards.replica.interfaces.settings import EngineSettings
-from tests.helpers.api_reader import PORTS
-from tests.helpers.quiet_streams import Story
+from tests.simulation.api_reader import PORTS
+from tests.simulation.quiet_streams import Story
 
 ROUND_TRIP_MS: Final = 20
 PLACES: Final = ("leader", "follower")

@@ -13,10 +13,10 @@ from quorate.bench.harness.nodes.cluster import NAMES
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.version import VERSION
+from tests.cluster.operating.httpsrelay import relay
 from tests.helpers.browser import Browser, browser, missing
 from tests.helpers.devprocess import free_port
 from tests.helpers.devprocess import quorate as quorate_command
-from tests.helpers.httpsrelay import relay
 from tests.helpers.nodeprocess import Cluster, a_cluster
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("scenarios")]

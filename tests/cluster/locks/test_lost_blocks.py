@@ -15,7 +15,7 @@ import pytest
 import quorate
 from quorate import Client, QuorateError, SessionLost
 from quorate.primitives.runtime import cancelling, checks, frames
-from tests.helpers.held_blocks import connected
+from tests.cluster.held_blocks import connected
 from tests.helpers.loops import both_loops
 from tests.helpers.waiting import GUARD_S
 

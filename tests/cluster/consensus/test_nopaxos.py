@@ -9,7 +9,7 @@ import pytest
 
 import quorate.blocking
 from quorate.ops.cli import app
-from tests.helpers.computers import Computers, computers_of, even
+from tests.cluster.computers import Computers, computers_of, even
 from tests.helpers.devprocess import quorate as command
 from tests.helpers.waiting import GUARD_S, wait_until
 

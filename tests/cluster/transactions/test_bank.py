@@ -22,8 +22,9 @@ from quorate.bench.verify.streams.trio_runtime import TrioRuntime
 from quorate.bench.verify.workloads.bank import BankWorkload, Branch
 from quorate.bench.verify.world.attempts import find_leftover_rows
 from quorate.ops.backups.restoring import BackupScan
+from tests.cluster.transactions import teller
 from tests.compat.former import VERSIONS, take_former_release
-from tests.helpers import databases, teller
+from tests.helpers import databases
 from tests.helpers.chance import SEED
 from tests.helpers.devprocess import ROOT, free_port, quorate
 from tests.helpers.hanging_disks import hanging_while

@@ -6,8 +6,8 @@ import re
 import shutil
 from pathlib import Path
 
+from tests.docs.page_shell import Shell
 from tests.helpers.devprocess import ROOT
-from tests.helpers.page_shell import Shell
 
 UNIT = (ROOT / "ops" / "deploy" / "systemd" / "quorate.service").read_text(encoding="utf-8")
 NODES = ("n1", "n2", "n3")

@@ -16,7 +16,7 @@ import quorate
 from quorate.bench.verify.streams.trio_runtime import TrioRuntime
 from quorate.bench.verify.workloads.reads import ReadWorkload
 from quorate.testing import Cluster, Node
-from tests.helpers.leaders import busiest
+from tests.cluster.leaders import busiest
 from tests.helpers.waiting import GUARD_S
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("faults")]

@@ -21,7 +21,7 @@ from tests.helpers.replicas import configs, members
 from tests.helpers.waiting import guard_each_wait
 
 pytestmark = pytest.mark.cluster
-FIXTURES: Final = Path(__file__).parents[1] / "fixtures"
+FIXTURES: Final = Path(__file__).parents[2] / "fixtures"
 
 
 class Site:

@@ -22,9 +22,9 @@ import trio
 
 import quorate
 from quorate.testing import Cluster
+from tests.cluster.leaders import busiest
 from tests.cluster.watcher import Change, watch
 from tests.helpers.devprocess import environment
-from tests.helpers.leaders import busiest
 from tests.helpers.waiting import GUARD_S
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("faults")]

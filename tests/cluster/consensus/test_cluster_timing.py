@@ -10,7 +10,7 @@ import trio
 import quorate
 from quorate.ops.cli import app
 from quorate.testing import cluster
-from tests.helpers.computers import computers_of
+from tests.cluster.computers import computers_of
 from tests.helpers.devprocess import free_port
 from tests.helpers.etcd_client import EtcdClient
 from tests.helpers.waiting import GUARD_S

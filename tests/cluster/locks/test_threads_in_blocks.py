@@ -166,7 +166,7 @@ def test_a_function_that_is_cancelled_in_the_queue_never_runs():
 
 
 def test_the_recipe_of_the_manual_keeps_its_lock_after_sigterm_until_the_thread_ends(url):
-    page = (Path(__file__).parents[2] / "docs/use/client.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/use/client.md").read_text()
     recipe = re.search(r"### Threads inside a block.*?```python\n(.*?)```", page, re.DOTALL)[1]
     recipe = recipe.replace('"quorate://127.0.0.1:7400"', f"{url!r}, session_timeout=4")
     recipe = recipe.replace('print("billing", customer)', "print(customer, flush=True); input()")

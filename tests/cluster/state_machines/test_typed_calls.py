@@ -13,9 +13,9 @@ import pytest
 
 import quorate
 import quorate.testing
+from tests.cluster.state_machines.ledger import Ledger, Order, Other, Patch, Plan, Receipt, Refund, Withdrawal
 from tests.helpers import devprocess
 from tests.helpers.devprocess import ROOT
-from tests.helpers.ledger import Ledger, Order, Other, Patch, Plan, Receipt, Refund, Withdrawal
 from tests.helpers.machine_modules import forgetting_classes
 from tests.helpers.waiting import GUARD_S, wait_until
 
@@ -29,7 +29,9 @@ NEW = (Decimal(100), 0, Receipt(Decimal(0)))
 def cluster():
     with pytest.MonkeyPatch.context() as patch:
         patch.syspath_prepend(ROOT)
-        with quorate.testing.cluster(1, groups=1, machines=["tests.helpers.ledger"]) as running:
+        with quorate.testing.cluster(
+            1, groups=1, machines=["tests.cluster.state_machines.ledger"]
+        ) as running:
             yield running
 
 

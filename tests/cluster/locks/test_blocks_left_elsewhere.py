@@ -19,7 +19,7 @@ import trio
 import quorate
 import quorate.blocking
 from quorate import Client, SessionLost
-from tests.helpers.held_blocks import Delegating, blocks_of, check_free, connected, rows
+from tests.cluster.held_blocks import Delegating, blocks_of, check_free, connected, rows
 from tests.helpers.loops import both_loops
 from tests.helpers.waiting import GUARD_S
 

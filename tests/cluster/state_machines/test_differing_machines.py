@@ -11,8 +11,8 @@ from quorate import blocking
 from quorate.bench.harness.launcher import COMMAND
 from quorate.bench.harness.nodes.cluster import NAMES
 from quorate.bench.harness.nodes.process import NodeProcess
+from tests.cluster.state_machines.greeter import GREETER
 from tests.helpers.devprocess import quorate
-from tests.helpers.greeter import GREETER
 from tests.helpers.nodeprocess import a_cluster
 from tests.helpers.ports import free_port
 from tests.helpers.waiting import GUARD_S, wait_until

@@ -12,7 +12,7 @@ from quorate.bench.harness.nodes.process import NodeProcess
 from quorate.ops.cli import app
 from quorate.router.wire.connection import encode_hello
 from quorate.router.wire.frames import FrameKind, decode_control, encode_control
-from tests.helpers.computers import NAMES, computers_of, even
+from tests.cluster.computers import NAMES, computers_of, even
 from tests.helpers.devprocess import quorate as command
 from tests.helpers.frame_stream import FrameStream
 from tests.helpers.waiting import GUARD_S, wait_until
