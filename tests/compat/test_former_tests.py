@@ -193,7 +193,8 @@ def test_the_archive_has_the_tests_of_the_examples_the_manual_and_the_command_li
 def test_the_next_archive_keeps_the_files_of_this_one() -> None:
     """One internal import in a shared helper would leave out every file that uses the helper."""
     sources = {str(path.relative_to(ROOT)): path.read_text("utf-8") for path in ROOT.glob("tests/**/*.py")}
-    lost = (sources.keys() & FILES) - public_tests(sources)
+    names = {Path(file).name for file in FILES}  # A file may have moved to another folder.
+    lost = {path for path in sources if Path(path).name in names} - public_tests(sources)
     assert not lost, f"these files or their helpers now name something internal: {sorted(lost)}"
 
 
