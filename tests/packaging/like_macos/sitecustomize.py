@@ -43,7 +43,7 @@ def refusing(function):
 
 
 # These support macOS by themselves, and must go on using what this kernel has.
-for library in ("trio", "ctypes.util", "shutil", "urllib.request"):
+for library in ("trio", "psutil", "ctypes.util", "shutil", "urllib.request"):
     import_module(library)
 sysconfig.get_config_vars()
 sys.modules["select"] = ModuleType("select")
