@@ -346,8 +346,8 @@ def read_certificates(path: str, *, waits: bool = False) -> list[bytes]:
         return parse_certificates(read_file(path, waits=waits))
     except CertificateError:
         raise
-    except NotText as error:
-        raise CertificateError(f"{path}, {error}") from error
+    except NotText as fault:
+        raise CertificateError(f"{path}, {fault}") from fault
     except ValueError as error:
         raise CertificateError(f"{path} is damaged: {error}; copy it again") from error
 

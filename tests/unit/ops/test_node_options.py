@@ -159,7 +159,7 @@ def test_dev_gives_its_options_to_each_node(tmp_path: Path) -> None:
     options = DevOptions(machine=["a", "b"], tracing=True, replicas=1, ordering="nopaxos", etcd=2379)
     for node in list_nodes(options, tmp_path):
         words = command(node, options)
-        given = SERVE.bind(words[words.index("serve") + 1 :])[1]["options"]
+        given = merge(SERVE.bind(words[words.index("serve") + 1 :])[1]["options"], None)
         assert as_flags(merge(options.shared_options(), given)) == as_flags(given)
         assert (given.machine, given.tracing, given.data) == (("a", "b"), True, str(node.directory))
 

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import inspect
 import shlex
+import sys
 from collections.abc import Iterator
+from importlib import import_module
 from typing import Any, Literal, get_origin
 
 import pytest
@@ -107,3 +109,22 @@ def test_each_argument_takes_one_word_and_has_no_option(program: Program) -> Non
             assert not [
                 one.field for one in found.arguments if get_origin(one.type) not in (None, Literal)
             ], path
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "serve --name n1 --groups auto --machine a --machine b --etcd 127.0.0.1:2379 --takeover 3s --spare",
+        "dev --nodes 1 --groups 4 --machine a",
+        "map get ages bob --read stale:1s --timeout 1s -w json",
+        "map put ages 3 4 --ttl 1m",
+        "recover data --also a --also b --lock-wait 0",
+    ],
+)
+def test_a_line_binds_alike_whether_or_not_pydantic_is_loaded(line, monkeypatch):
+    """cyclopts validates arguments with pydantic if it is loaded, as it may be by a tracing agent."""
+    import_module("pydantic")
+    command, _, rest = build().find(line.split())
+    validated = command.bind(rest)
+    monkeypatch.delitem(sys.modules, "pydantic")
+    assert command.bind(rest) == validated
