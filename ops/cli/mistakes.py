@@ -1,17 +1,11 @@
-"""Adds to cyclopts' errors what it cannot know: other tools' names for commands, and what to type instead."""
+"""Suggests commands for a word that is none: by spelling, and by other tools' names for them."""
 
 from __future__ import annotations
 
-import shlex
-from collections.abc import Sequence
 from difflib import get_close_matches
-from itertools import pairwise
 from typing import Final
 
-import cyclopts
-
-from quorate.ops.cli.exits import one_line
-from quorate.ops.cli.program import App, Argument, Command
+from quorate.ops.cli.program import App
 from quorate.primitives.registry import TYPES
 
 _SYNONYMS: Final = (
@@ -35,7 +29,6 @@ _SYNONYMS: Final = (
 """Groups of command names that mean the same, including the names that other tools use. Within a group,
 earlier names are suggested first."""
 _SHOWN_MAX: Final = 3
-NO_RESEAL: Final = "no longer exists, since nodes accept every edit of a state machine: remove it"
 
 
 def explain_unknown_command(program: App, app: App, path: str, word: str) -> str:
@@ -53,40 +46,3 @@ def explain_unknown_command(program: App, app: App, path: str, word: str) -> str
         return f"there is no command {path} {word}; the commands are {', '.join(sorted(app))}"
     lines = [f"{path} {name}" for name in dict.fromkeys(names)][:_SHOWN_MAX]
     return f"there is no command {path} {word}; did you mean {', or '.join(lines)}?"
-
-
-def explain_mistake(command: Command, tokens: Sequence[str], error: cyclopts.CycloptsError) -> str:
-    """Returns the message for an error that cyclopts has found in ``tokens``."""
-    match error:
-        case cyclopts.UnknownOptionError(token=token):
-            return _explain_unknown_option(command, tokens, token)
-        case cyclopts.MissingArgumentError(keyword=str(name)):
-            value = dict(pairwise(tokens)).get(name, "--")
-            hint = "" if value == "--" else f"; if {value} is the value, write {name}={value}"
-            return f"{name} needs a value{hint}"
-        case cyclopts.MissingArgumentError(argument=cyclopts.Argument() as parsed):
-            missing = Argument(parsed).metavar if parsed.is_positional_only() else parsed.name
-            return f"{missing} is missing; usage: {command.usage}"
-        case cyclopts.UnusedCliTokensError(unused_tokens=[first, *_]):
-            return f"unexpected argument {first!r}; usage: {command.usage}"
-        case cyclopts.CoercionError(msg=str(reason), token=cyclopts.Token(keyword=name)):
-            return reason if name is None else f"invalid value for {name}: {reason}"
-    text = one_line(error)
-    return text[:1].lower() + text[1:]
-
-
-def _explain_unknown_option(command: Command, tokens: Sequence[str], token: cyclopts.Token) -> str:
-    name = (token.keyword or token.value).partition("=")[0]
-    if "--" in tokens and not any(one.startswith(name) for one in tokens[: tokens.index("--")]):
-        return f"unexpected argument {name!r}; usage: {command.usage}"
-    if name == "--reseal":
-        return f"--reseal {NO_RESEAL}"
-    text = f"unknown option {name}"
-    near = get_close_matches(name, list(command.options), 1, 0.6)
-    if near and name.startswith("--"):
-        text += f"; did you mean {near[0]}?"
-    if token.keyword is None and token.value in tokens:  # It stands where an argument could.
-        place = tokens.index(token.value)
-        line = shlex.join([*tokens[:place], "--", *(one for one in tokens[place:] if one != "--")])
-        text += f"; put -- before a value that begins with a dash: {command.path} {line}"
-    return text

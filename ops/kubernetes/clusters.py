@@ -10,7 +10,7 @@ import trio
 
 from quorate.ops.cli.common import administer
 from quorate.ops.cli.exits import Failure
-from quorate.ops.cli.mistakes import NO_RESEAL
+from quorate.ops.cli.program import NO_RESEAL
 from quorate.ops.kubernetes.api import Api, ApiError, Object, path_of
 from quorate.ops.kubernetes.cluster_client import ANSWER_TIMEOUT_S, connect_to_cluster, remove_member
 from quorate.ops.kubernetes.objects import (

@@ -13,7 +13,7 @@ from typing import Any, Final, Literal, get_args, get_origin, get_type_hints
 import msgspec
 
 from quorate.ops.cli.exits import Failure
-from quorate.ops.cli.mistakes import NO_RESEAL
+from quorate.ops.cli.program import NO_RESEAL
 from quorate.ops.cli.toml_files import normalize_key, read_table
 from quorate.ops.nodes.config import data_directory
 from quorate.ops.nodes.hosts import parse_address
