@@ -18,6 +18,7 @@ from quorate.ops.cli.exits import Failure, UsageError
 from quorate.ops.nodes import issuing
 from quorate.ops.nodes.hosts import parse_host
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node, revoke
+from quorate.shards.storage.store.atomic_files import write_atomically
 
 
 @pytest.mark.parametrize(
@@ -143,12 +144,13 @@ def test_a_command_changes_files_only_while_others_must_wait(
     create_client(tmp_path, "alice", 1)
     written, folder = [], os.open(tmp_path, os.O_RDONLY)
 
-    def check_lock(directory: Path) -> None:
+    def check_lock(path: Path, *arguments: object, **options: object) -> None:
         with pytest.raises(BlockingIOError):
             fcntl.flock(folder, fcntl.LOCK_SH | fcntl.LOCK_NB)
-        written.append(directory)
+        written.append(path)
+        write_atomically(path, *arguments, **options)
 
-    monkeypatch.setattr(issuing, "sync_directory", check_lock)
+    monkeypatch.setattr(issuing, "write_atomically", check_lock)
     commands = {
         "ca": partial(create_ca, tmp_path, 1, force=True),
         "node n1": partial(create_node, tmp_path, "n1", (), 1),
