@@ -28,9 +28,9 @@ def test_every_seed_holds_and_deletes(setting: Setting) -> None:
     assert deleted[0] > 5 and all(deleted)  # A deletion waits for holders, also for those that have died.
 
 
-def noticed(setting: Setting = NAMES, first: int = 0, count: int = 30) -> str:
-    """The violation of the first failing seed from ``first`` on."""
-    return first_violation(lambda seed: run_seed(seed, setting), range(first, first + count))
+def noticed(setting: Setting = NAMES, first: int = 0, count: int = 30, saying: str = "") -> str:
+    """The first violation with the words ``saying``, from the seed ``first`` on."""
+    return first_violation(lambda seed: run_seed(seed, setting), range(first, first + count), saying=saying)
 
 
 @pytest.mark.long("planted-bugs")
@@ -53,7 +53,7 @@ def test_planted_tokens_that_fall_after_a_deletion_are_noticed(monkeypatch: pyte
 @pytest.mark.interpreted
 def test_planted_partitions_that_stay_are_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "partition-stays")
-    assert "which had been deleted" in noticed()
+    assert noticed(saying="which had been deleted")
 
 
 @pytest.mark.long("planted-bugs")
