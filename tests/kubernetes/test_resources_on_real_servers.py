@@ -133,7 +133,9 @@ def site(kubernetes: ControlPlane, namespace: str, account: Path, node: Node) ->
 def any_rights(request: pytest.FixtureRequest, site: Site, previous: Path, tmp_path: Path) -> None:
     """Also runs a test with the account of the previous chart, as if only the image had been upgraded."""
     if request.param == "previous rights":
-        site.servers.helm("-n", site.namespace, "install", "old", str(previous / "quorate-controller"))
+        # Helm would replace the definitions of the resources, which later tests use.
+        chart = str(previous / "quorate-controller")
+        site.servers.helm("-n", site.namespace, "install", "--skip-crds", "old", chart)
         site.account = shutil.copytree(site.account, tmp_path / "account")
         (site.account / "token").write_text(site.kubectl("create token old"))
 
