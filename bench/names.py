@@ -12,7 +12,7 @@ import argparse
 import os
 import time
 from collections.abc import Iterator, Sequence
-from typing import Final
+from typing import Any, Final
 
 import psutil
 import trio
@@ -30,8 +30,8 @@ _ROW_FORMAT: Final = "{:>6}  {:15}  {:>10}  {:>8}  {:>10}  {:>7}"
 
 def anonymous_mib(pid: int) -> int:
     """The anonymous resident memory of a process."""
-    memory = psutil.Process(pid).memory_info()
-    return (memory.rss - memory.shared) >> 20
+    memory: Any = psutil.Process(pid).memory_info()  # Only Linux has the field `shared`.
+    return int(memory.rss - memory.shared) >> 20
 
 
 async def _use_names(client: Client, kind: str, numbers: Iterator[int]) -> None:
