@@ -96,6 +96,8 @@ class Arguments:
         if count is None:
             count = choose.choice(operation.counts)
         args = [self._item(argument) for argument in operation.arguments[:count]]
+        if operation.name == "LOAD_WITH" and args[6] not in KEYS:
+            args[6] = b""  # Its description allows any bytes, but it takes only an encoded key, or none.
         for at, argument in enumerate(operation.arguments[:count]):
             if isinstance(argument, Flags):
                 args[at] = flags = args[at] if flags is None else flags
