@@ -54,6 +54,7 @@ def _stand_in(command: Command) -> Callable[[], None]:
 
     def function() -> None: ...
 
+    # inspect honours this attribute, which the type stubs of functions lack.
     function.__signature__ = Signature([_declare(one) for one in command.parameters])  # type: ignore[attr-defined]
     return function
 

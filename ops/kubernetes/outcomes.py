@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Sequence
-from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
 
+from quorate.ops.cli.values import format_utc
 from quorate.ops.kubernetes.api import Object
 
 RESYNC_S: Final = 30.0
@@ -44,7 +45,7 @@ def build_status(resource: Object, outcome: Outcome) -> Object:
         for old_condition in previous.get("conditions") or ()
         if old_condition.get("lastTransitionTime")
     }
-    now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+    now = format_utc(time.time())
     generation = resource["metadata"]["generation"]
     conditions = []
     for condition in outcome.conditions:

@@ -23,10 +23,10 @@ REASONS = (REVOKED, "that its CA has not signed", REVOKED, "has a part in DER fo
 
 @contextmanager
 def revoking(folder):
-    """Yields seven URLs with a key of SEC 1, and files as Windows saves them. The first revokes a stranger,
-    the second also the node. The third is the first with a wrong signature under its list. The next two
-    revoke the node in a list that spells its issuer otherwise, and in one in DER format. The last two are
-    the first in Latin-1 and in UTF-32."""
+    """Yields seven URLs with a key of SEC 1, and files as Windows saves them. The first revokes another
+    certificate, the second also the node. The third is the first with a wrong signature under its list. The
+    next two revoke the node in a list that spells its issuer otherwise, and in one in DER format. The last
+    two are the first in Latin-1 and in UTF-32."""
     port = free_port(1)
     with Dev("--tls", "--grpc", str(port), groups=1) as dev:
         ready = dev.wait_for(r"ready: (\S+\?(\S+))")

@@ -19,7 +19,7 @@ from quorate.shards.frontends.grpc.wire.status import Status
 from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.replica.system.orderings import NOPAXOS, RAFT
 from tests.simulation import quiet_streams
-from tests.simulation.api_reader import ETCD, PORTS, Ended, Reader, simulated_clock  # noqa: F401
+from tests.simulation.api_reader import ETCD, PORTS, Ended, Reader, simulated_clock  # noqa: F401  # A fixture.
 from tests.simulation.quiet_streams import Story
 
 SILENCE_S = 10

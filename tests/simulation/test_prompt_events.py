@@ -17,7 +17,7 @@ from quorate.router.session.watching.held_answers import MOVE_TO_LEADER_MS
 from quorate.shards.engine.watches.group_watches import CONNECTIONS_PER_MS
 from quorate.shards.replica.interfaces.settings import EngineSettings
 from quorate.shards.replica.system.orderings import NOPAXOS, RAFT
-from tests.simulation.api_reader import PORTS, Reader, simulated_clock  # noqa: F401
+from tests.simulation.api_reader import PORTS, Reader, simulated_clock  # noqa: F401  # A fixture.
 from tests.simulation.quiet_streams import Story
 
 PROMPT_MS = MOVE_TO_LEADER_MS - 4

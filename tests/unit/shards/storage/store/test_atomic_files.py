@@ -1,4 +1,4 @@
-"""A file has its old content or all of the new, whoever else writes it."""
+"""A file has its old content or all of the new, even with concurrent writers."""
 
 import os
 from concurrent.futures import ThreadPoolExecutor
