@@ -18,6 +18,7 @@ from typing import Any, Final, NamedTuple
 from quorate.primitives.errors import Code, InvariantViolation
 from quorate.primitives.levels import LEVEL_OF_LASTING_NUMBERS
 from quorate.primitives.replicated.arguments import BAD_ARGS, CONDITION, PENDING, is_page_request
+from quorate.primitives.replicated.lazy_pages import as_needed
 from quorate.primitives.replicated.line import SLICE_WAITERS, WAITERS_MAX, WaitQueue, WaitQueueEntry
 from quorate.primitives.replicated.machine import OK, Context, Result, View
 from quorate.primitives.wire.limits import PAGE_BYTES_MAX, PAGE_ROWS_MAX
@@ -250,11 +251,13 @@ class Permits:
         after, rows_max, with_values = args
         if type(after) is not bytes or len(after) not in (0, GRANT.size):
             return BAD_ARGS
-        rows = view.view(self._grants_table).scan(after + b"\x00" if after else b"")
-        live_grants = (
-            (key, row if with_values else b"") for key, row in rows if view.is_alive(U64.unpack_from(key)[0])
-        )
-        return Code.OK, encode_page(live_grants, rows_max, PAGE_BYTES_MAX)
+        rows = self._scan_live_grants(view, after, with_values)
+        return Code.OK, encode_page(as_needed(view, rows), rows_max, PAGE_BYTES_MAX)
+
+    def _scan_live_grants(self, view: View, after: bytes, with_values: bool) -> Iterator[tuple[bytes, bytes]]:
+        for key, row in view.view(self._grants_table).scan(after + b"\x00" if after else b""):
+            if view.is_alive(U64.unpack_from(key)[0]):
+                yield key, row if with_values else b""
 
     def _initial_limit(self, view: View) -> int:
         config = view.config

@@ -11,6 +11,7 @@ import lzma
 import pickle
 import subprocess
 import sys
+from importlib import import_module
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
@@ -21,6 +22,7 @@ from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.host.requests import OPERATIONS
 from quorate.primitives.wire.codec import encode_value
 from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT
+from quorate.primitives.wire.pages import encode_page
 from quorate.primitives.wire.records import Query, Type, encode_query
 from tests.compat.any_entries import Entries
 from tests.compat.apply_entries import Replica
@@ -39,17 +41,26 @@ sys.path[:0] = sys.argv[1:]
 import quorate.primitives
 assert quorate.primitives.__file__.startswith(sys.argv[1]), quorate.primitives.__file__
 from tests.compat import record_logs
-name, args = pickle.load(sys.stdin.buffer)
+name, args, is_eager = pickle.load(sys.stdin.buffer)
+if is_eager:
+    record_logs.read_pages_eagerly()
 sys.stdout.buffer.write(pickle.dumps(getattr(record_logs, name)(*args)))
 """
 
 
-def run_in(release: Path, function: Any, *args: Any) -> Any:
+def run_in(release: Path, function: Any, *args: Any, is_eager: bool = False) -> Any:
     """Calls a function of this module with the packages in ``release``."""
-    printed = subprocess.check_output(
-        [sys.executable, "-P", "-c", _PROGRAM, release, ROOT], input=pickle.dumps((function.__name__, args))
+    call = pickle.dumps((function.__name__, args, is_eager))
+    return pickle.loads(
+        subprocess.check_output([sys.executable, "-P", "-c", _PROGRAM, release, ROOT], input=call)
     )
-    return pickle.loads(printed)
+
+
+def read_pages_eagerly() -> None:
+    """Makes the sources of release 1.3 list sessions as its wheel does; see ``replicated/lazy_pages.py``."""
+    for name in ("replicated.permits", "types.election.machine", "types.group.machine"):
+        module: Any = import_module(f"quorate.primitives.{name}")
+        module.encode_page = lambda rows, *limits: encode_page(list(rows), *limits)
 
 
 def write_random(seed: int, level: int, steps: int) -> list[tuple[list[int], list[bytes], list[Any]]]:

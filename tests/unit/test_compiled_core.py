@@ -77,3 +77,19 @@ def test_no_function_that_is_compiled_gives_one_name_to_errors_of_two_types() ->
         if len(types) > 1
     ]
     assert alike == []
+
+
+def test_no_compiled_state_machine_keeps_a_generator_expression() -> None:
+    """mypyc makes a list of it. Each page of a listing would read all later rows, and only on the wheel."""
+    keeping = {
+        path
+        for path in _modules()
+        if path.endswith("/machine.py") or "/machine_" in path or "/replicated/" in path
+        for node in ast.walk(ast.parse((ROOT / path).read_text(encoding="utf-8")))
+        if isinstance(node, ast.Return)
+        or (isinstance(node, ast.Assign) and isinstance(node.targets[0], ast.Name))
+        or (isinstance(node, ast.Call) and ast.unparse(node.func).startswith(("encode_", "islice")))
+        for child in ast.iter_child_nodes(node)
+        if isinstance(child, ast.GeneratorExp) and path.startswith("quorate/primitives/")
+    }
+    assert keeping == set()

@@ -22,6 +22,7 @@ from typing import Any, Final, NamedTuple
 from quorate.primitives.errors import Code, InvariantViolation
 from quorate.primitives.levels import LEVEL_OF_HANDOVERS
 from quorate.primitives.replicated.arguments import BAD_ARGS, BAD_VALUE, CONDITION, PENDING, TOO_LARGE, bad_op
+from quorate.primitives.replicated.lazy_pages import as_needed
 from quorate.primitives.replicated.line import SLICE_WAITERS, WAITERS_MAX, WaitQueue, WaitQueueEntry
 from quorate.primitives.replicated.machine import OK, Context, Machine, OperationTable, Result, View
 from quorate.primitives.wire.claims import Claim, Release
@@ -313,14 +314,15 @@ def _query_leader(view: View, args: list[Any], body: bytes) -> Result:
     return CONDITION if leader is None else (Code.OK, leader)
 
 
+def _scan_candidates(view: View, after: bytes) -> Iterator[tuple[bytes, bytes]]:
+    for entry in _CANDIDATES.scan_after(view, after):
+        if view.is_alive(entry.session):
+            yield entry.place, entry.waiter[: U64.size] + entry.load
+
+
 def _query_leadership(view: View, args: list[Any], body: bytes) -> Result:
     _, leader_row = _query_leader(view, [], body)
-    candidates = (
-        (entry.place, entry.waiter[: U64.size] + entry.load)
-        for entry in _CANDIDATES.scan_after(view, args[0])
-        if view.is_alive(entry.session)
-    )
-    page = encode_page(candidates, PAGE_ROWS_MAX, PAGE_BYTES_MAX)
+    page = encode_page(as_needed(view, _scan_candidates(view, args[0])), PAGE_ROWS_MAX, PAGE_BYTES_MAX)
     return Code.OK, LENGTH.pack(len(leader_row)) + leader_row + page
 
 

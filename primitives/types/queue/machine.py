@@ -35,6 +35,7 @@ from quorate.primitives.replicated.arguments import (
     TOO_LARGE,
     split_values,
 )
+from quorate.primitives.replicated.lazy_pages import as_needed
 from quorate.primitives.replicated.line import SLICE_WAITERS, WAITERS_MAX, WaitQueue
 from quorate.primitives.replicated.machine import OK, Context, Machine, OperationTable, Result, View
 from quorate.primitives.wire.claims import Release
@@ -349,9 +350,12 @@ def _query_size(view: View, args: list[Any], body: bytes) -> Result:
 def _query_page(view: View, args: list[Any], body: bytes) -> Result:
     after, rows_max, values = args
     start = max(U64.pack(_load_state(view).head), after + b"\x00" if after else b"")
-    rows = view.view(_ELEMENTS_TABLE).scan(start)
-    page_rows = ((index, id[:8] + _load_value(view, id) if values else b"") for index, id in rows)
-    return Code.OK, encode_page(page_rows, rows_max, PAGE_BYTES_MAX)
+
+    def rows() -> Iterator[tuple[bytes, bytes]]:
+        for index, id in view.view(_ELEMENTS_TABLE).scan(start):
+            yield index, id[:8] + _load_value(view, id) if values else b""
+
+    return Code.OK, encode_page(as_needed(view, rows()), rows_max, PAGE_BYTES_MAX)
 
 
 class QueueMachine(Machine):
