@@ -4,8 +4,9 @@ One page is atomic. After several pages, the client asks each partition whether 
 their page was read. If none has, all pages were true when the last one arrived. That check writes nothing and
 delays no writer. If the keys keep changing, a read-only transaction reserves and reads them.
 
-The check is left out if each entry has a revision that the client had seen before the call. All entries were
-then true when the call began.
+A page is *old* if each entry has a revision that the client had seen before the call. It was then true when
+the call began. So nothing is checked if all pages are old. If only one is not, it gives the moment, and only
+the others are checked.
 """
 
 from __future__ import annotations
@@ -105,7 +106,7 @@ async def _read_and_check(handle: Handle, query: ManyQuery, keys: Sequence[bytes
         if number not in unread:
             unread[number], seen[number] = [], port._seen_in_slot(slot)
         unread[number].append(key)
-    are_old = query.has_revisions
+    new_pages: list[_Page] = []
     contents: dict[bytes, bytes | None] = {}
     rounds: list[list[_Page]] = []
     are_few = len(_first_page(list(keys))) == len(keys)
@@ -119,17 +120,15 @@ async def _read_and_check(handle: Handle, query: ManyQuery, keys: Sequence[bytes
                 if answer is None or ref.last != resolved:
                     return None
                 series = decode_series(answer.result)
-                # An answer below the seen revision comes from a database that has lost writes.
-                are_old = are_old and seen[number] <= answer.revision and _are_up_to(seen[number], series)
                 contents.update(zip(page_keys, series, strict=False))
                 pages.append((number, page_keys[: len(series)], answer))
+                # An answer below the seen revision comes from a database that has lost writes.
+                is_comparable = query.has_revisions and seen[number] <= answer.revision
+                if not (is_comparable and _are_up_to(seen[number], series)):
+                    new_pages.append(pages[-1])
                 if len(series) < len(before[number]):
                     unread[number] = before[number][len(series) :]
-        if are_old:
-            rounds.clear()
-        elif len(rounds[-1]) == 1:  # The moment of that page serves for all, so it needs no check.
-            rounds.pop()
-        for pages in rounds:
+        for pages in _choose_checks(rounds, new_pages) if new_pages else ():
             if not await _are_unchanged(handle, query, pages) or ref.last != resolved:
                 return None
     except Deleted:
@@ -137,6 +136,15 @@ async def _read_and_check(handle: Handle, query: ManyQuery, keys: Sequence[bytes
             raise
         return None
     return [contents[key] for key in keys]
+
+
+def _choose_checks(rounds: list[list[_Page]], new_pages: list[_Page]) -> list[list[_Page]]:
+    """Returns the pages to check, round by round. A page needs none if all others were true before it."""
+    if len(new_pages) == 1:
+        rounds = [[page for page in pages if page is not new_pages[0]] for pages in rounds]
+    elif len(rounds[-1]) == 1:
+        rounds = rounds[:-1]
+    return [pages for pages in rounds if pages]
 
 
 def _are_up_to(revision: int, contents: Contents) -> bool:

@@ -99,6 +99,20 @@ async def test_only_entries_from_before_the_call_need_no_check(kind) -> None:
     assert await ours.get_many(keys) == dict.fromkeys(keys, 2)
 
 
+@pytest.mark.parametrize("new", [0, 1])
+async def test_one_new_entry_gives_the_moment_and_only_the_old_one_is_checked(new) -> None:
+    ours, theirs, keys = await open_both("map", reader := Reader(Group()))
+    await theirs.put(keys[1 - new], 1)
+    assert await ours.get_many(keys) == {keys[1 - new]: 1} and reader.queries == 3
+
+    async def move() -> None:
+        await theirs.remove(keys[1 - new])
+        await theirs.put(keys[new], 1)
+
+    reader.writes = [move]
+    assert sum((await ours.get_many(keys)).values()) == 1
+
+
 async def test_entries_whose_session_ends_between_two_pages_vanish_together() -> None:
     ours, theirs, keys = await open_both("map", reader := Reader(Group()))
     await theirs.put_many(dict.fromkeys(keys, 1), session=True)
