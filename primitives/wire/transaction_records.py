@@ -16,6 +16,7 @@ from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
 from quorate.primitives.errors import TooLarge
+from quorate.primitives.wire.binary import u16_at, u32_at, u64_at
 from quorate.primitives.wire.codec import pack, unpack
 from quorate.primitives.wire.ids import PrimitiveId
 from quorate.primitives.wire.limits import ARGUMENT_BYTES_MAX, ENVELOPE_BYTES_MAX, REQUEST_BYTES_MAX
@@ -127,6 +128,10 @@ def encode_parts(parts: Sequence[Part]) -> bytes:
     return body
 
 
+def _decode_partition(data: bytes, offset: int) -> Partition:
+    return tuple.__new__(Partition, _PARTITION.unpack_from(data, offset))
+
+
 def decode_parts(body: bytes, may_mix: bool = False) -> list[Part]:
     """Decodes the body of a transaction. Raises BadRecord. If one call addresses a partition, all calls must
     address that same partition, unless ``may_mix`` is true."""
@@ -138,10 +143,11 @@ def decode_parts(body: bytes, may_mix: bool = False) -> list[Part]:
         args_offset = offset + _PART_HEADER.size
         if args_offset > len(body):
             raise BadRecord(f"call {len(parts) + 1} is cut short")
-        created, type_, op, kind, args_bytes, body_bytes = _PART_HEADER.unpack_from(body, offset)
+        created, type_, op, kind = u64_at(body, offset), body[offset + 8], body[offset + 9], body[offset + 10]
+        args_bytes, body_bytes = u16_at(body, offset + 11), u32_at(body, offset + 13)
         partition: Partition | None = None
         if kind >= _HAS_PARTITION and args_offset + _PARTITION.size <= len(body):
-            partition = Partition(*_PARTITION.unpack_from(body, args_offset))
+            partition = _decode_partition(body, args_offset)
             kind -= _HAS_PARTITION
             args_offset += _PARTITION.size
         body_offset = args_offset + args_bytes
@@ -185,7 +191,7 @@ def decode_outcomes(answer: bytes) -> list[Outcome]:
         granted_by, code, size = _OUTCOME_HEADER.unpack_from(answer, offset)
         partition: Partition | None = None
         if code >= _HAS_PARTITION:
-            partition = Partition(*_PARTITION.unpack_from(answer, offset + _OUTCOME_HEADER.size))
+            partition = _decode_partition(answer, offset + _OUTCOME_HEADER.size)
             code -= _HAS_PARTITION
             offset += _PARTITION.size
         offset += _OUTCOME_HEADER.size + size

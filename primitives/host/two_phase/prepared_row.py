@@ -6,6 +6,7 @@ import struct
 from typing import Final, NamedTuple
 
 from quorate.primitives.wire.attempt_records import Ticket
+from quorate.primitives.wire.binary import u64_at
 from quorate.primitives.wire.records import U64
 
 _HEAD: Final = struct.Struct(">QQQBHIQII")
@@ -45,16 +46,9 @@ def decode_prepared(data: bytes) -> PreparedRow:
         _HEAD.unpack_from(data)
     )
     steps_offset = _HEAD.size + U64.size * (alive_count + ended_count)
-    sessions = [fields[0] for fields in U64.iter_unpack(data[_HEAD.size : steps_offset])]
-    ticket, steps = Ticket(epoch, revision), data[steps_offset:]
-    return PreparedRow(
-        session,
-        sequence,
-        prepared_ms,
-        level,
-        decider,
-        ticket,
-        sessions[:alive_count],
-        sessions[alive_count:],
-        steps,
+    sessions = [u64_at(data, offset) for offset in range(_HEAD.size, steps_offset, U64.size)]
+    ticket, steps = tuple.__new__(Ticket, (epoch, revision)), data[steps_offset:]
+    alive, ended = sessions[:alive_count], sessions[alive_count:]
+    return tuple.__new__(
+        PreparedRow, (session, sequence, prepared_ms, level, decider, ticket, alive, ended, steps)
     )
