@@ -113,8 +113,8 @@ class CheckedFile:
         size = 0
         for count in range(1, plan.entries + 1):
             data = self._spool.read(U32.unpack(self._spool.read(U32.size))[0])
-            writes, key, lease = marshal.loads(data)
-            batch.append(Entry([Write(*write) for write in writes], key, lease))
+            writes, *fields = marshal.loads(data)
+            batch.append(Entry([Write(*write) for write in writes], *fields))
             size += len(data)
             if len(batch) == BATCH_ENTRIES or size >= _BATCH_BYTES or count == plan.entries:
                 yield batch
@@ -179,7 +179,7 @@ class CheckedFile:
 
     def _add_entry(self, plan: Plan, entry: Entry) -> None:
         _check_writes(plan, entry.writes)
-        data = marshal.dumps(([tuple(write) for write in entry.writes], entry.key, entry.lease))
+        data = marshal.dumps(([tuple(write) for write in entry.writes], *entry[1:]))
         self._spool.write(U32.pack(len(data)) + data)
         plan.entries += 1
 

@@ -73,3 +73,18 @@ def test_unreadable_bytes_are_refused_as_cbor_but_return_from_an_export(name: st
     with pytest.raises(Failure, match=r'line 3: "value_cbor" is not a valid value'):
         check(export_of(f'"value_cbor": "{b64encode(stored).decode()}"'))
     assert Fields(value_field(stored)).value() == stored
+
+
+def test_a_task_keeps_its_line_in_the_spool() -> None:
+    """The import sends the tasks of one line in order, and all others concurrently."""
+    lines = [
+        {"format": "quorate-export", "version": 1},
+        {"primitive": "jobs", "type": "work_queue"},
+        {"id": 1, "value": 1, "sequence": "orders"},
+        {"id": 2, "value": 2},
+        {"end": True},
+    ]
+    checked = CheckedFile(BytesIO())
+    checked.read(BytesIO("\n".join(map(json.dumps, lines)).encode()), "file")
+    (batch,) = checked.batches(checked.plans["jobs"])
+    assert [entry.line for entry in batch] == [b"orders", b""]
