@@ -52,6 +52,10 @@ class Browser:
         """Opens a page, and waits until it is loaded."""
         self._ask("/url", {"url": url})
 
+    def reload(self) -> None:
+        """Loads the page again."""
+        self._ask("/refresh", {})
+
     def run(self, script: str, *arguments: Any) -> Any:
         """What a function with this body returns in the page."""
         return self._ask("/execute/sync", {"script": script, "args": list(arguments)})

@@ -38,8 +38,8 @@ class TaskInfo(Generic[V]):
     reason: str = ""
     """Why the task is dead; empty if it is not."""
     error: str = ""
-    """The error with which a dead letter's last attempt failed, up to 500 bytes. It is empty if that attempt
-    ended without an error. It is also empty in a transaction's result."""
+    """The error with which a dead letter's last attempt failed, up to 500 bytes, or ``"timed out"``. It is
+    empty if that attempt ended without an error. It is also empty in a transaction's result."""
     lane: str = ""
     sequence: str = ""
     """The task's sequence. Like ``lane``, it is empty if the task has none."""
@@ -120,7 +120,14 @@ class TaskScan(PartitionScan[TaskInfo[V]]):
     __slots__ = ("_by_level", "_codec", "_errors", "_fetch_errors", "_is_detailed", "_ops", "_page")
 
     def __init__(
-        self, port: ClientPort, ref: Reference, codec: Codec, read: ReadLevel, *, dead: bool
+        self,
+        port: ClientPort,
+        ref: Reference,
+        codec: Codec,
+        read: ReadLevel,
+        *,
+        dead: bool,
+        after: bytes = b"",
     ) -> None:
         self._ops: Final = (
             (QueryOp.DEAD_PAGE, QueryOp.DETAILED_DEAD_PAGE) if dead else (QueryOp.PAGE, QueryOp.DETAILED_PAGE)
@@ -133,7 +140,7 @@ class TaskScan(PartitionScan[TaskInfo[V]]):
         self._page: list[tuple[bytes, bytes]] = []
         """The rows of a page whose errors are not fetched yet. They are kept here so that a cancelled fetch
         does not lose them."""
-        super().__init__(port, ref, self._ops[0], self._decode, values=True, read=read)
+        super().__init__(port, ref, self._ops[0], self._decode, values=True, read=read, after=after)
 
     def _decode(self, id: bytes, row: bytes) -> TaskInfo[V]:
         return decode_task_info(

@@ -340,7 +340,7 @@ def on_task_timer(ctx: Context, state: State, id: int, task: TaskRow) -> None:
     leave_state(ctx, state, id, task)
     if task.state == TaskState.ASSIGNED:
         if _is_out_of_attempts(ctx, id, task):
-            make_dead_letter(ctx, state, id, task)
+            make_dead_letter(ctx, state, id, task, b"timed out" if ctx.level >= LEVEL_OF_TASK_LANES else b"")
             return
         ctx.emit(RETURNED, U64.pack(id))
     make_ready(ctx, state, id, task, gives_way=task.attempts >= REQUEUE_AFTER_ATTEMPTS)

@@ -2873,8 +2873,7 @@ var methodWorkQueue_DeadLetters = method{path: "/quorate.v1.WorkQueueService/Dea
 
 // DeadLetters iterates over the dead letters, the tasks that are no longer retried, like Tasks.
 //
-// A dead letter has no error text if its last attempt passed its timeout, or lost its worker. Read the
-// worker's log then.
+// A dead letter has no error text if its last attempt lost its worker. Read the worker's log then.
 //
 // Options: [WithRead].
 func (h WorkQueue[V]) DeadLetters(ctx context.Context, options ...Option) iter.Seq2[TaskInfo[V], error] {

@@ -941,8 +941,8 @@ type TaskInfo[V any] struct {
 	// Why the task is dead; empty if it is not.
 	Reason string
 
-	// The error with which a dead letter's last attempt failed, up to 500 bytes. It is empty if that attempt
-	// ended without an error. It is also empty in a transaction's result.
+	// The error with which a dead letter's last attempt failed, up to 500 bytes, or ""timed out"". It is empty if
+	// that attempt ended without an error. It is also empty in a transaction's result.
 	Error string
 
 	Lane string

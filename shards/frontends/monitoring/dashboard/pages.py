@@ -68,6 +68,7 @@ class Pages:
         questions = Questions(console.client, console.ids)
         self._reads: Final[dict[str, Ask]] = {
             "primitives": questions.primitives,
+            "namespaces": questions.namespaces,
             "primitive": questions.primitive,
             "queues": questions.queues,
             "queue": questions.queue,

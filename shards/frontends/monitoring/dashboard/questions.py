@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from contextlib import aclosing
 from dataclasses import asdict
 from functools import partial
 from itertools import groupby
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import trio
 
@@ -25,6 +25,7 @@ from quorate.router.wire.answers import (
     SessionClient,
 )
 from quorate.shards.engine.access.audit import SESSION_DIGITS
+from quorate.shards.frontends.monitoring.dashboard.dead_letters import list_newest
 from quorate.shards.frontends.monitoring.dashboard.session_ids import SessionIds
 from quorate.shards.frontends.monitoring.leader_moves import move_leadership
 from quorate.shards.frontends.monitoring.observer import (
@@ -36,10 +37,14 @@ from quorate.shards.frontends.monitoring.observer import (
 from quorate.shards.frontends.monitoring.queue_survey import SURVEY_S, Survey
 from quorate.shards.frontends.monitoring.sessions import GROUPS_AT_ONCE, SessionRow, merge_registrations
 
+T = TypeVar("T")
+
 NAMES_MAX: Final = 200
-DEAD_LETTERS_MAX: Final = 100
+NAMES_SEARCHED_MAX: Final = 2000
 LANES_MAX: Final = 10
 SESSIONS_MAX: Final = 500
+LISTED_DIGITS: Final = 8
+"""The digits of a session's id that the pages' lists show."""
 PARTITIONS_ASKED_MAX: Final = 64
 _DIGITS_MAX: Final = 18
 """The maximum number of digits of a number in a query, so that it fits into 64 bits."""
@@ -60,29 +65,35 @@ class Questions:
         self._ids: Final = ids
 
     async def primitives(self, arguments: Mapping[str, object]) -> object:
-        """Lists up to ``NAMES_MAX`` primitives. The request's arguments ``namespace``, ``prefix`` and
-        ``type`` select them by namespace, name prefix and type."""
-        client = await self._client()
-        rows = []
+        """Lists up to ``NAMES_MAX`` primitives. The request's arguments ``namespace``, ``part`` and ``type``
+        select them. Names are stored in order, so all that begin with ``part`` are found. Other matches are
+        found only among the first ``NAMES_SEARCHED_MAX``."""
+        client, part = await self._client(), _text_argument(arguments, "part")
+        kind, namespace = _text_argument(arguments, "type") or None, _text_argument(arguments, "namespace")
         try:
-            listing = client.primitives(
-                _text_argument(arguments, "prefix"),
-                _text_argument(arguments, "type") or None,
-                namespace=_text_argument(arguments, "namespace"),
-            )
-            async for primitive in listing:
-                rows.append(
-                    {"name": primitive.name, "type": primitive.type, "partitions": primitive.partitions}
+            found = await _take(client.primitives(part, kind, namespace=namespace), NAMES_MAX + 1)
+            searched = []
+            if part and len(found) <= NAMES_MAX:
+                searched = await _take(
+                    client.primitives("", kind, namespace=namespace), NAMES_SEARCHED_MAX + 1
                 )
-                if len(rows) > NAMES_MAX:
-                    break
         except ValueError as error:
             raise WrongQuestion(str(error)) from None
+        found += [one for one in searched if _contains(part, one.name) and not one.name.startswith(part)]
         return {
-            "names": rows[:NAMES_MAX],
-            "more": len(rows) > NAMES_MAX,
+            "names": [
+                {"name": one.name, "type": one.type, "partitions": one.partitions}
+                for one in found[:NAMES_MAX]
+            ],
+            "more": len(found) > NAMES_MAX,
+            "searched": NAMES_SEARCHED_MAX if len(searched) > NAMES_SEARCHED_MAX else None,
             "types": sorted(names_by_number().values()),
         }
+
+    async def namespaces(self, arguments: Mapping[str, object]) -> object:
+        """Lists up to ``NAMES_MAX`` namespaces that have primitives."""
+        found = [one.name async for one in (await self._client()).namespaces()]
+        return {"names": found[:NAMES_MAX], "more": len(found) > NAMES_MAX}
 
     async def primitive(self, arguments: Mapping[str, object]) -> object:
         """Describes the primitive given by the arguments ``namespace`` and ``name``, including the sessions
@@ -123,7 +134,9 @@ class Questions:
                         return  # The dashboard shows how many groups were not read.
                     for kind in ("work_queues", "queues", "consumers"):
                         page[kind] = [
-                            row for row in page[kind] if part in f"{row['namespace']}/{row['name']}"
+                            row
+                            for row in page[kind]
+                            if _contains(part, f"{row['namespace'] or 'default'}/{row['name']}")
                         ]
                     survey.add(page)
                     start = page["following"]
@@ -148,13 +161,10 @@ class Questions:
             return {"found": False}
         queue: Any = client.open(answer["type"], answer["name"], namespace=answer["namespace"])
         running = (await list_running(client.admin, self._ids, answer))[:NAMES_MAX]
-        dead = []
-        async for task in queue.dead_letters():
-            dead.append(
-                {"id": task.id, "attempts": task.attempts, "reason": task.reason, "error": task.error}
-            )
-            if len(dead) == DEAD_LETTERS_MAX:
-                break
+        dead = [
+            {"id": task.id, "attempts": task.attempts, "reason": task.reason, "error": task.error}
+            for task in await list_newest(queue)
+        ]
         start = f"{answer['namespace']}\0{answer['name']}".encode()
         page: QueuePage = await client.admin("queues", answer["partitions"][0]["group"], start)
         figures = [one for one in page["work_queues"][:1] if one["name"] == answer["name"]]
@@ -197,28 +207,35 @@ class Questions:
         return [[sum(1 for _ in run), int(group)] for group, run in groupby(shard_map.owners)]
 
     async def sessions(self, arguments: Mapping[str, object]) -> object:
-        """Lists the sessions whose ids begin with the argument ``id``, up to a limit. Sessions with the most
-        holdings come first."""
-        client = await self._client()
-        registrations: list[Registration] = []
-        is_complete = True
-        async with aclosing(self._ids.search(client, _text_argument(arguments, "id").lower())) as matches:
-            async for registration in matches:
-                registrations.append(registration)
-                if len(registrations) == SESSIONS_MAX:
-                    is_complete = False
-                    break
-        sessions = sorted(merge_registrations(registrations), key=lambda one: (-one["holdings"], one["id"]))
-        clients = await fetch_session_clients(client, self._ids, [one["id"] for one in sessions])
-        return {"sessions": sessions, "more": not is_complete, "clients": clients}
+        """Lists sessions, up to a limit, those with the most holdings first. The argument ``part`` selects
+        those whose id begins with it, or whose client's name, user or host contains it."""
+        client, part = await self._client(), _text_argument(arguments, "part")
+        found: list[Registration] = []
+        clients: dict[str, SessionClient] = {}
+        has_more, deadline = True, trio.current_time() + SURVEY_S
+        async with aclosing(self._ids.search(client, "")) as registrations:
+            while has_more and len(found) < SESSIONS_MAX and trio.current_time() < deadline:
+                batch = await _take(registrations, SESSIONS_MAX)
+                has_more = len(batch) == SESSIONS_MAX
+                unknown = {one["id"] for one in batch} - clients.keys()
+                clients |= await fetch_session_clients(client, self._ids, unknown)
+                found += [one for one in batch if _matches_session(part, one["id"], clients.get(one["id"]))]
+        sessions = sorted(merge_registrations(found), key=lambda one: (-one["holdings"], one["id"]))
+        shown = {one["id"]: clients[one["id"]] for one in sessions if one["id"] in clients}
+        return {"sessions": sessions, "more": has_more, "clients": shown}
 
     async def session(self, arguments: Mapping[str, object]) -> object:
-        """Describes the session given by the argument ``id``, and the primitives that it holds or waits
-        for."""
-        client = await self._client()
-        session = await self._ids.find_full_id(client, _session_argument(arguments))
-        if session is None:
+        """Describes the session whose id begins with the argument ``id``, and the primitives that it holds or
+        waits for."""
+        client, prefix = await self._client(), _session_argument(arguments, LISTED_DIGITS)
+        matches = await self._ids.find_full_ids(client, prefix)
+        if len(matches) > 1:
+            raise WrongQuestion(
+                f"the ids of {len(matches)} sessions begin with {prefix}: search for it instead"
+            )
+        if not matches:
             return {"found": False, "sessions": [], "held": [], "clients": {}}
+        (session,) = matches
         answer: list[Registration] = await client.admin("session", session)
         held: list[ClaimedPartition] = []
 
@@ -266,8 +283,30 @@ class Questions:
 
     async def end_session(self, client: Client, arguments: Mapping[str, object]) -> object:
         """Ends the session given by the argument ``id``."""
-        session = await self._ids.find_full_id(await self._client(), _session_argument(arguments))
-        return {"groups": [] if session is None else await client.admin("session-end", session)}
+        matches = await self._ids.find_full_ids(await self._client(), _session_argument(arguments))
+        return {"groups": await client.admin("session-end", matches[0]) if matches else []}
+
+
+async def _take(items: AsyncIterator[T], count: int) -> list[T]:
+    """Returns the next ``count`` items, or all that are left."""
+    taken: list[T] = []
+    async for item in items:
+        taken.append(item)
+        if len(taken) == count:
+            break
+    return taken
+
+
+def _contains(part: str, *texts: str) -> bool:
+    """Whether a search for ``part`` finds one of the ``texts``."""
+    return any(part.casefold() in text.casefold() for text in texts)
+
+
+def _matches_session(part: str, id: str, client: SessionClient | None) -> bool:
+    """Digits beyond the shortened ``id`` are ignored, so that searches cannot reveal them."""
+    if id.startswith(part.lower()[:SESSION_DIGITS]):
+        return True
+    return client is not None and _contains(part, client["name"], client["user"], client["host"])
 
 
 def _text_argument(arguments: Mapping[str, object], name: str) -> str:
@@ -284,9 +323,9 @@ def _number_argument(arguments: Mapping[str, object], name: str) -> int:
     return value
 
 
-def _session_argument(arguments: Mapping[str, object]) -> str:
+def _session_argument(arguments: Mapping[str, object], digits_min: int = SESSION_DIGITS) -> str:
     session_id = _text_argument(arguments, "id").lower()
-    if len(session_id) != SESSION_DIGITS or set(session_id) - set("0123456789abcdef"):
+    if not digits_min <= len(session_id) <= SESSION_DIGITS or set(session_id) - set("0123456789abcdef"):
         expected = f"expected {SESSION_DIGITS} digits"
         raise WrongQuestion(f"{session_id!r} is not the beginning of a session id: {expected}")
     return session_id

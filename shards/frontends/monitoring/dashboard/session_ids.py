@@ -41,13 +41,12 @@ class SessionIds:
                 if registration["id"].startswith(prefix[:SESSION_DIGITS]):
                     yield {**registration, "id": self.shorten(registration["id"])}
 
-    async def find_full_id(self, client: Client, short_id: str) -> str | None:
-        """Returns the full session id for ``short_id``. If the id is not cached, it searches the cluster.
-        Returns None if there is no such session."""
-        if short_id not in self._full_ids:
-            async with aclosing(self.search(client, short_id)) as matches:
-                await anext(matches, None)
-        return self._full_ids.get(short_id)
+    async def find_full_ids(self, client: Client, prefix: str) -> list[str]:
+        """Returns the full ids of the sessions whose ids start with ``prefix``. Searches the cluster, unless
+        ``prefix`` is a shortened id that was shown earlier."""
+        if prefix in self._full_ids:
+            return [self._full_ids[prefix]]
+        return list({self._full_ids[one["id"]] async for one in self.search(client, prefix)})
 
     def cached_full_id(self, short_id: str) -> str | None:
         """Returns the full id for a shortened id that was shown earlier, or None. Does not search the

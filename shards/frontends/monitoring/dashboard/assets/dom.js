@@ -4,7 +4,7 @@
 const PROPS = Symbol("props");
 const KEY = Symbol("key");
 const DRAWN = new Set(["svg", "path", "line", "rect", "circle", "g"]);
-const STATES = new Set(["value", "checked", "disabled", "hidden", "open"]);
+const STATES = new Set(["value", "checked", "selected", "disabled", "hidden", "open"]);
 
 export function h(tag, props, ...children) {
   return { tag, props: props ?? {}, key: props?.key, children };

@@ -1,21 +1,23 @@
 // Raft groups and their leaders.
 
+import { searched } from "./address.js";
 import { confirm } from "./dialogs.js";
 import { h } from "./dom.js";
 import { live } from "./live.js";
-import { nodeLabel } from "./nodes.js";
-import { Order, card, empty, facts, problem, table } from "./parts.js";
-import { Question } from "./question.js";
+import { isDown, nodeLabel } from "./nodes.js";
+import { Order, card, empty, facts, heading, problem, searchField, table } from "./parts.js";
+import { question } from "./question.js";
 import * as text from "./text.js";
 
 const SHOWN = 200;
 const key = (group) => group.group;
+const waitingCalls = (group) => (group.leader === null ? text.NONE : text.count(group.waiting));
 const COLUMNS = [
   ["Group", (group) => String(group.group), { sort: (group) => group.group }],
   ["Leader", (group) => nodeLabel(group.leader), { sort: (group) => group.leader }],
   ["Entries/s", (group) => text.rate(group.entries_s), { number: true, sort: (group) => group.entries_s }],
   ["Reads/s", (group) => text.rate(group.reads_s), { number: true, low: 2, sort: (group) => group.reads_s }],
-  ["Waiting", (group) => text.count(group.waiting), { number: true, low: 2, sort: (group) => group.waiting }],
+  ["Waiting", waitingCalls, { number: true, low: 2, sort: (group) => group.waiting }],
   ["Behind", (group) => text.count(group.behind), { number: true, low: 2, sort: (group) => group.behind }],
   ["Sessions", (group) => text.count(group.sessions), { number: true, low: 1, sort: (group) => group.sessions }],
   ["Slots", (group) => text.count(group.slots), { number: true, low: 1, sort: (group) => group.slots }],
@@ -23,20 +25,17 @@ const COLUMNS = [
   ["Term", (group) => text.count(group.term), { number: true, low: 1, sort: (group) => group.term }],
 ];
 const order = new Order("Group", 1);
-let wanted = "";
 let shown = SHOWN;
 
 export function groupsPage(redraw) {
   const groups = [...live.groups.values()];
-  const word = wanted.trim().toLowerCase();
+  const { part } = searched("part");
+  const word = part.trim().toLowerCase();
   const found = groups.filter((group) => !word || String(group.group) === word || (group.leader ?? "no leader").toLowerCase().includes(word));
   const rows = order.apply(found, COLUMNS, key);
   return [
-    h("div", { class: "heading" }, h("h1", {}, text.plural(groups.length, "group")),
-      h("input", {
-        type: "search", value: wanted, placeholder: "Number or leader", "aria-label": "Find groups by number or leader",
-        oninput: (event) => { wanted = event.target.value; shown = SHOWN; redraw(); },
-      })),
+    h("h1", {}, text.plural(groups.length, "group")),
+    h("div", { class: "fields" }, searchField("Number or leader", "part", part, redraw)),
     card("Groups and their leaders", { note: found.length < groups.length ? text.plural(found.length, "match", "matches") : null },
       found.length === 0 ? empty("No group matches.") : table(COLUMNS, rows.slice(0, shown), {
         key, order: order.chosen, onOrder: (title, direction) => { order.by(title, direction); redraw(); },
@@ -47,35 +46,34 @@ export function groupsPage(redraw) {
 }
 
 const AGAIN_MS = 2000;
-let open = null;
 
 export function groupPage([number], redraw) {
   const group = live.groups.get(number);
   if (group === undefined) return empty(`There is no group ${text.name(number)}.`, "It may have been removed.");
-  if (open?.parameters.group !== number) open = new Question("group", { group: number }, AGAIN_MS);
-  const { answer, error } = open.refresh(redraw);
+  const { answer, error } = question("group", { group: number }, AGAIN_MS, redraw);
   const names = new Map(live.sections.nodes.map((node) => [node.node, node.name]));
   return [
-    h("div", { class: "heading" }, h("h1", {}, h("a", { class: "back", href: "#/groups" }, "Groups"), `Group ${group.group}`),
+    heading("Groups", `Group ${group.group}`,
       h("button", { class: "primary", disabled: answer === null, onclick: () => moveLeader(group, answer, names) }, "Move the leader …")),
     number === "0" ? h("p", { class: "note" }, "Group 0 keeps the cluster's own state, and has no data of users.") : null,
     card("State", {}, facts([
       ["Leader", nodeLabel(group.leader)], ["Log entries", `${text.rate(group.entries_s)} /s`],
       ["Reads", `${text.rate(group.reads_s)} /s`],
-      ["Waiting calls", text.count(group.waiting)], ["Sessions", text.count(group.sessions)],
+      ["Waiting calls", waitingCalls(group)], ["Sessions", text.count(group.sessions)],
       ["Slots", text.count(group.slots)], ["Term", text.count(group.term)], ["Committed", text.count(group.commit)],
       answer ? ["Primitives", `${text.count(answer.primitives)}${answer.more_primitives ? " or more" : ""}`] : null,
     ])),
     card("Replicas", {}, error ? problem(error) : answer === null ? empty("Asking the group's leader …") : table([
       ["Node", (replica) => nodeLabel(names.get(replica.node) ?? String(replica.node))],
-      ["Role", (replica) => replica.node === answer.leader ? "leader" : "follower"],
-      ["Behind", (replica) => replica.match === null ? text.NONE : text.count(Math.max(0, answer.last - replica.match)), { number: true }],
+      ["Role", (replica) => isDown(names.get(replica.node)) ? text.NONE : replica.node === answer.leader ? "leader" : "follower"],
+      ["Behind", (replica) => isDown(names.get(replica.node)) || replica.match === null
+        ? text.NONE : text.count(Math.max(0, answer.last - replica.match)), { number: true }],
     ], answer.replicas, { key: (replica) => replica.replica, caption: "Replicas" })),
   ];
 }
 
 function moveLeader(group, answer, names) {
-  const others = answer.replicas.filter((replica) => replica.node !== answer.leader);
+  const others = answer.replicas.filter((replica) => replica.node !== answer.leader && !isDown(names.get(replica.node)));
   const label = (node) => text.name(names.get(node) ?? node);
   const action = ({ node }) => node === undefined
     ? null : [`Make ${label(node)} the leader`, "move-leader", { group: group.group, node }];
@@ -84,7 +82,7 @@ function moveLeader(group, answer, names) {
     title: `Move the leader of group ${group.group}`,
     body: (choice, redraw) => [
       h("p", {}, `${label(answer.leader)} leads the group now. Its calls pause for some milliseconds while another node takes over. Nothing is lost.`),
-      others.length === 0 ? h("p", { class: "note" }, "The group has no other replica.") : h("fieldset", {}, h("legend", {}, "New leader"),
+      others.length === 0 ? h("p", { class: "note" }, "The group has no other replica that is up.") : h("fieldset", {}, h("legend", {}, "New leader"),
         others.map((replica) => h("label", { key: replica.node }, h("input", {
           type: "radio", name: "node", onchange: () => { choice.node = replica.node; redraw(); },
         }), h("span", {}, label(replica.node)), h("span", { class: "note" }, `${text.count(Math.max(0, answer.last - (replica.match ?? 0)))} entries behind`)))),

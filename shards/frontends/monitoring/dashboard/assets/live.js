@@ -129,11 +129,10 @@ export async function change(what, parameters) {
   const request = fetch(`/api/${what}`, {
     method: "POST", headers: { "content-type": "application/json", ...credentials() }, body: JSON.stringify(parameters),
   });
-  // A change may need a token although viewing does not, so show the form that takes one.
-  return await answer(request, (why) => refuse(401, why));
+  return await answer(request);
 }
 
-async function answer(request, onUnauthorized = () => {}) {
+async function answer(request) {
   let response;
   try {
     response = await request;
@@ -141,7 +140,8 @@ async function answer(request, onUnauthorized = () => {}) {
     throw new Error("This node does not answer.");
   }
   const found = await response.json();
-  if (response.status === 401) onUnauthorized(found.error);
+  // A change may need a token although viewing does not, so show the form that takes one.
+  if (response.status === 401) refuse(401, found.error);
   if (!response.ok) throw new Error(found.error);
   return found;
 }

@@ -1,5 +1,6 @@
 // Draws the page for the address behind the `#`, and again when something is new.
 
+import { here } from "./address.js";
 import { chartsFollow } from "./chart.js";
 import { h, patch } from "./dom.js";
 import { eventsPage, slowPage } from "./history.js";
@@ -8,8 +9,9 @@ import { namesFollow } from "./names.js";
 import { groupPage, groupsPage } from "./groups.js";
 import { nodesPage } from "./nodes.js";
 import { overviewPage } from "./overview.js";
-import { state } from "./parts.js";
+import { empty, state } from "./parts.js";
 import { primitivePage, primitivesPage } from "./primitives.js";
+import { forgetAnswers } from "./question.js";
 import { queuePage, queuesPage } from "./queues.js";
 import { sessionPage, sessionsPage } from "./sessions.js";
 import { slotsPage } from "./slots.js";
@@ -52,9 +54,10 @@ function verdict() {
 }
 
 function draw() {
-  const [, place = "", ...rest] = location.hash.split("/").map((part) => decodeURIComponent(part));
-  const chosen = Object.hasOwn(PAGES, place) ? place : "";
-  const [title, many, one] = PAGES[chosen];
+  const { path, parts } = here();
+  const [chosen = "", ...rest] = parts ?? [null];
+  const [title, many, one] = Object.hasOwn(PAGES, chosen) ? PAGES[chosen] : ["Not found", noPage];
+  if (live.sections === null) leave();
   const [weight, word] = verdict();
   document.title = `${weight === "good" ? "" : `${word} · `}${title} · Quorate`;
   const body = live.sections === null
@@ -73,8 +76,18 @@ function draw() {
     live.link === "lost" && live.sections ? lost() : null,
     h("main", {
       key: "main", id: "content", tabindex: "-1", class: live.link === "lost" ? "old" : undefined,
-    }, h("div", { key: location.hash || "#/", class: "page" }, body)),
+    }, h("div", { key: path || "#/", class: "page" }, body)),
   ]);
+}
+
+// Nothing of a page stays when another page, or the form for a token, takes its place.
+function leave() {
+  document.getElementById("dialog").close();
+  forgetAnswers();
+}
+
+function noPage() {
+  return empty(`There is no page ${text.name(location.hash)}.`, "Choose one from the menu.");
 }
 
 function badge(address) {
@@ -156,8 +169,13 @@ function signInForm() {
 
 chartsFollow(redraw);
 namesFollow(redraw);
+// The link's own address would replace that of the page.
+document.querySelector(".skip").onclick = (event) => {
+  event.preventDefault();
+  document.getElementById("content").focus();
+};
 addEventListener("hashchange", () => {
-  document.getElementById("dialog").close();
+  leave();
   draw();
   scrollTo(0, 0);
   document.querySelector("nav [aria-current]")?.scrollIntoView({ block: "nearest", inline: "center" });

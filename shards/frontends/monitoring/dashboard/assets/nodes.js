@@ -10,8 +10,16 @@ export function nodeIndex(name) {
   return live.sections.nodes.findIndex((node) => node.name === name);
 }
 
+export function isDown(name) {
+  return live.sections.nodes[nodeIndex(name)]?.up === false;
+}
+
 export function nodeLabel(name) {
   if (name === null) return h("span", { class: "missing" }, "no leader");
+  return [nodeName(name), isDown(name) ? [" ", state("bad", "down")] : null];
+}
+
+function nodeName(name) {
   return h("span", { class: "node" }, nodeMark(nodeIndex(name)), h("bdi", {}, text.name(name)));
 }
 
@@ -29,7 +37,7 @@ function zone(node) {
 export function nodeTable(nodes) {
   const most = Math.max(1, ...nodes.map((node) => node.leads));
   return table([
-    ["Node", (node) => nodeLabel(node.name)],
+    ["Node", (node) => nodeName(node.name)],
     ["State", nodeState],
     ["Zone", zone, { low: 1 }],
     ["Leads", (node) => [h("span", { class: "figure" }, text.count(node.leads)), meter(node.leads / most, `${node.leads} of its ${node.groups ?? "?"} groups`)], { number: true }],
@@ -46,7 +54,7 @@ export function nodesPage() {
   const title = database ? text.plural(database.processes.length, "process", "processes") : text.plural(nodes.length, "node");
   const level = cluster.level ? h("p", { key: "level", class: "note" }, `The cluster uses feature level ${text.count(cluster.level)}.`) : null;
   return [h("h1", {}, title), level, database ? databaseCards(database) : null, h("div", { class: "tiles" }, nodes.map((node) =>
-    card(nodeLabel(node.name), { key: node.node, class: node.up ? "" : "away" },
+    card(nodeName(node.name), { key: node.node, class: node.up ? "" : "away" },
       h("p", { class: "line" }, nodeState(node), node.problems.map(([check, problem]) => h("span", { key: check, class: "note" }, text.name(`${check}: ${problem}`)))),
       facts([
         ["Leads", `${text.count(node.leads)} of ${text.plural(node.groups ?? 0, "group")}`],

@@ -1,5 +1,6 @@
 // Pieces that several pages use.
 
+import { lastSearch, search } from "./address.js";
 import { h } from "./dom.js";
 import * as text from "./text.js";
 
@@ -23,8 +24,33 @@ export function state(weight, label) {
   return h("span", { class: `state ${weight}` }, label);
 }
 
+// The heading of a page of a single thing, with the way back to its list.
+export function heading(list, title, ...more) {
+  const back = h("a", { class: "back", href: lastSearch(`#/${list.toLowerCase()}`) }, list);
+  return h("div", { class: "heading" }, h("h1", {}, back, h("bdi", {}, title)), more);
+}
+
+// A search field and a choice. Both keep their value in the address, under `name`.
+export function searchField(label, name, value, redraw, placeholder) {
+  return h("label", { key: name, class: "field" }, label, h("input", {
+    type: "search", value, placeholder, autocomplete: "off", spellcheck: "false", oninput: searchOnInput(name, redraw),
+  }));
+}
+
+export function searchChoice(label, name, value, redraw, choices, labelOf) {
+  return h("label", { key: name, class: "field" }, label, h("select", { onchange: searchOnInput(name, redraw) },
+    [...new Set(["", ...choices, value])].map((one) => h("option", { key: one, value: one, selected: one === value }, labelOf(one)))));
+}
+
+function searchOnInput(name, redraw) {
+  return (event) => {
+    search(name, event.target.value);
+    redraw();
+  };
+}
+
 // Columns: [title, cell(row), options]. Options: `number`, `sort(row)`, `low` (hidden on narrow screens; 1 goes
-// last), `grow` (takes the space that is left).
+// last), `grow` (takes the space that is left). If a table with over four columns lacks space, its rows fold instead.
 export function table(columns, rows, { key, order, onOrder, link, caption }) {
   const kinds = columns.map(([, , options = {}]) =>
     [options.number && "number", options.low && `low${options.low}`, options.grow && "grow"].filter(Boolean).join(" "));
@@ -35,15 +61,15 @@ export function table(columns, rows, { key, order, onOrder, link, caption }) {
         ? h("button", { class: "sort", onclick: () => onOrder(title, options.number ? -1 : 1) }, title)
         : title);
   });
-  return h("div", { class: "scroll" }, h("table", {},
+  return h("div", { class: "scroll" }, h("table", { class: columns.length > 4 ? "folds" : undefined },
     h("caption", { class: "unseen" }, caption),
     h("thead", {}, h("tr", {}, head)),
     h("tbody", {}, rows.map((row) => h("tr", { key: key(row), class: link ? "linked" : undefined },
-      columns.map(([title, cell], at) => h(at ? "td" : "th", { key: title, class: kinds[at], scope: at ? undefined : "row" },
+      columns.map(([title, cell], at) => h(at ? "td" : "th", { key: title, class: kinds[at], scope: at ? undefined : "row", "data-title": title },
         at || !link ? cell(row) : h("a", { href: link(row) }, cell(row)))))))));
 }
 
-// Rows keep their places while their values change, until the user sorts again.
+// Rows keep their places while the pointer or the focus is on them, so that a click finds the row that it aims at.
 export class Order {
   constructor(title, direction) {
     this.chosen = [title, direction];
@@ -58,7 +84,8 @@ export class Order {
 
   apply(rows, columns, key) {
     const sort = columns.find(([title]) => title === this.chosen[0])?.[2]?.sort ?? key;
-    if (rows.some((row) => !this.places.has(key(row)))) {
+    const isInUse = document.querySelector("table:has(.sort) tbody:is(:hover, :focus-within)") !== null;
+    if (!isInUse || rows.some((row) => !this.places.has(key(row)))) {
       const compared = rows.map((row) => [sort(row), row]).sort(([a], [b]) => this.chosen[1] * compare(a, b));
       this.places = new Map(compared.map(([, row], at) => [key(row), at]));
     }

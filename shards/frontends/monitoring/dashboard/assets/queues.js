@@ -1,15 +1,15 @@
 // Work queues with their lanes, running tasks and dead letters, plain queues, and the consumers of logs.
 
+import { searched } from "./address.js";
 import { h } from "./dom.js";
 import { clientOf, learn, who } from "./names.js";
-import { card, empty, facts, Order, problem, state, table } from "./parts.js";
-import { Question } from "./question.js";
+import { card, empty, facts, heading, Order, problem, searchField, state, table } from "./parts.js";
+import { question } from "./question.js";
 import * as text from "./text.js";
 import { address } from "./waiting.js";
 
 const AGAIN_MS = 3000;
 const LONG_WAIT_S = 300; // As in the alert QuorateTasksWaiting.
-const listing = new Question("queues", { part: "" }, AGAIN_MS);
 const order = new Order("Oldest ready", -1);
 
 export function queueAddress({ namespace, name }) {
@@ -23,7 +23,7 @@ const deadCount = (one) => (one.dead ? state("warning", text.count(one.dead)) : 
 const counted = (title, field, low) => [title, (one) => text.count(one[field]), { number: true, low, sort: (one) => one[field] }];
 const NAMED = [
   ["Name", (one) => h("bdi", {}, text.name(one.name)), { grow: true, sort: (one) => one.name }],
-  ["Namespace", (one) => h("bdi", {}, text.name(one.namespace || "default")), { low: 1, sort: (one) => one.namespace }],
+  ["Namespace", (one) => h("bdi", {}, text.name(one.namespace || "default")), { sort: (one) => one.namespace }],
 ];
 const paused = () => state("warning", "paused");
 const atOnce = (limits) => (limits.running ? `${text.count(limits.running)} at once` : paused());
@@ -42,23 +42,23 @@ const LANES = [
 ];
 
 export function queuesPage(redraw) {
-  const { answer: found, error, parameters: search } = listing.refresh(redraw);
+  const { part } = searched("part");
+  const { answer: found, error } = question("queues", { part: part.trim() }, AGAIN_MS, redraw);
   const note = (rows, kind) => (found.left_out[kind] ? `the ${rows.length} with the largest backlogs: type a part of a name for others` : null);
   const link = (one) => address(one.namespace, one.name);
   const head = [
     h("h1", {}, "Queues"),
-    h("div", { class: "fields" }, h("label", { class: "field" }, "Name or namespace contains", h("input", {
-      type: "search", value: search.part, autocomplete: "off", spellcheck: "false",
-      oninput: (event) => listing.change({ part: event.target.value }, redraw),
-    }))),
+    h("div", { class: "fields" }, searchField("Name or namespace contains", "part", part, redraw)),
     error ? problem(error) : null,
   ];
   if (found === null) return [head, error ? null : empty("Asking the groups …")];
+  const none = found.unread_groups || error ? "It is unknown which work queues there are."
+    : part ? "No work queue matches." : "There are no work queues.";
   return [
     head,
     found.unread_groups ? problem(`${text.plural(found.unread_groups, "group")} did not answer, so queues may be missing here.`) : null,
     card("Work queues", { key: "work", note: note(found.work_queues, "work_queue") },
-      found.work_queues.length === 0 ? empty(search.part ? "No work queue matches." : "There are no work queues.")
+      found.work_queues.length === 0 ? empty(none)
         : table(WORK_QUEUES, order.apply(found.work_queues, WORK_QUEUES, keyOf), {
           key: keyOf, link: queueAddress, caption: "Work queues", order: order.chosen,
           onOrder: (title, direction) => {
@@ -74,20 +74,15 @@ export function queuesPage(redraw) {
   ];
 }
 
-let open = null;
-
 export function queuePage([namespace, name = ""], redraw) {
-  if (open?.parameters.namespace !== namespace || open.parameters.name !== name) {
-    open = new Question("queue", { namespace, name }, AGAIN_MS / 2, (answer) => learn(answer.clients ?? {}));
-  }
-  const heading = h("div", { class: "heading" }, h("h1", {}, h("a", { class: "back", href: "#/queues" }, "Queues"), h("bdi", {}, text.name(name))));
-  const details = open.refresh(redraw).answer;
-  if (details === null) return [heading, open.error ? problem(open.error) : empty("Asking the group …")];
-  if (!details.found) return [heading, empty("There is no work queue of this name.", "It may have been deleted, or be in another namespace.")];
+  const { answer: details, error } = question("queue", { namespace, name }, AGAIN_MS / 2, redraw, (answer) => learn(answer.clients ?? {}));
+  const top = heading("Queues", text.name(name));
+  if (details === null) return [top, error ? problem(error) : empty("Asking the group …")];
+  if (!details.found) return [top, empty("There is no work queue of this name.", "It may have been deleted, or be in another namespace.")];
   const { figures, limits, lanes, running, dead } = details;
   const id = ["Task", (task) => String(task.id)];
   return [
-    heading, open.error ? problem(open.error) : null,
+    top, error ? problem(error) : null,
     card("Tasks", {}, facts([
       figures.paused ? ["State", paused()] : null,
       ["Namespace", text.name(namespace || "default")], ["Ready", text.count(figures.ready)], ["Oldest ready", oldest(figures)],
@@ -107,7 +102,7 @@ export function queuePage([namespace, name = ""], redraw) {
           ["Host", (task) => text.name(clientOf(task.session)?.host || text.NONE), { low: 1 }],
           ["Attempt", (task) => text.count(task.attempt), { number: true, low: 2 }],
         ], running, { key: (task) => task.id, caption: "Running tasks" })),
-    card("Dead letters", { note: dead.length < figures.dead ? `the first ${dead.length} of ${text.count(figures.dead)}` : null },
+    card("Dead letters", { note: dead.length < figures.dead ? `the ${dead.length} newest tasks of ${text.count(figures.dead)}` : "the newest task first" },
       dead.length === 0 ? empty("There are none.")
         : table([
           id, ["Last error", (task) => h("bdi", { class: "error" }, text.name(task.error.replaceAll("\n", " ")) || text.NONE), { grow: true }],

@@ -1,30 +1,28 @@
 // Sessions of clients, and what they hold.
 
+import { searched } from "./address.js";
 import { confirm } from "./dialogs.js";
 import { h } from "./dom.js";
 import { clientOf, learn, who } from "./names.js";
-import { card, empty, facts, problem, state, table } from "./parts.js";
-import { Question } from "./question.js";
+import { card, empty, facts, heading, problem, searchField, state, table } from "./parts.js";
+import { question } from "./question.js";
 import * as text from "./text.js";
 import { byKey, claimsOf, primitiveLink } from "./waiting.js";
 
 const AGAIN_MS = 3000;
 const learnClients = (answer) => learn(answer.clients);
-const listing = new Question("sessions", { id: "" }, AGAIN_MS, learnClients);
-let wanted = "";
 
 const age = (one) => `${text.duration(one.heard_ms_ago)} ago`;
 
 export function sessionsPage(redraw) {
-  const { answer: found, error } = listing.refresh(redraw);
+  const { part } = searched("part");
+  const { answer: found, error } = question("sessions", { part: part.trim() }, AGAIN_MS, redraw, learnClients);
   return [
-    h("div", { class: "heading" }, h("h1", {}, "Sessions"), h("input", {
-      type: "search", value: wanted, placeholder: "Id begins with", "aria-label": "Find sessions by the beginning of their id",
-      spellcheck: "false", oninput: (event) => { wanted = event.target.value; listing.change({ id: wanted.trim() }, redraw); },
-    })),
-    card("Clients with a session", { note: found?.more ? "not all: type the beginning of an id" : found ? text.plural(found.sessions.length, "session") : null },
+    h("h1", {}, "Sessions"),
+    h("div", { class: "fields" }, searchField("Name, user, host or id", "part", part, redraw)),
+    card("Clients with a session", { note: found?.more ? "not all: narrow the search" : found ? text.plural(found.sessions.length, "session") : null },
       error ? problem(error) : found === null ? empty("Asking the groups …")
-        : found.sessions.length === 0 ? empty(wanted ? "No session matches." : "No client has a session.", "A client gets one with its first write.")
+        : found.sessions.length === 0 ? empty(part ? "No session matches." : "No client has a session.", "A client gets one with its first write.")
           : table([
             ["Client", (one) => who(one.id), { grow: true }],
             ["Holds or awaits", (one) => text.count(one.holdings), { number: true }],
@@ -36,21 +34,21 @@ export function sessionsPage(redraw) {
   ];
 }
 
-let open = null;
-
-export function sessionPage([id], redraw) {
-  if (open?.parameters.id !== id) open = new Question("session", { id }, AGAIN_MS / 2, learnClients);
-  const details = open.refresh(redraw).answer;
+export function sessionPage([prefix], redraw) {
+  const { answer: details, error } = question("session", { id: prefix }, AGAIN_MS / 2, redraw, learnClients);
+  if (!details?.found) {
+    const why = details ? empty("No session has this id.", "If it has ended, everything that it held is released.")
+      : error ? problem(error) : empty("Asking the groups …");
+    return [heading("Sessions", text.name(`Session ${prefix.slice(0, 8)}`)), why];
+  }
+  const [session] = details.sessions;
+  const { id } = session;
   const client = clientOf(id);
   const label = text.name(client?.name || client?.user || `Session ${id.slice(0, 8)}`);
-  const heading = (...more) => h("div", { class: "heading" }, h("h1", {}, h("a", { class: "back", href: "#/sessions" }, "Sessions"), h("bdi", {}, label)), more);
-  if (details === null) return [heading(), open.error ? problem(open.error) : empty("Asking the groups …")];
-  if (!details.found) return [heading(), empty("This session has ended.", "Everything it held is released.")];
-  const [session] = details.sessions;
   const held = details.held.map((one) => ({ ...one, keys: byKey(one.claims).filter(({ holders, waiters }) => [...holders, ...waiters].some((claim) => claim.session === id)) }));
   return [
-    heading(h("button", { class: "danger", disabled: session.ending, onclick: () => end(id, label, session) }, session.ending ? "Ending" : "End the session …")),
-    open.error ? problem(open.error) : null,
+    heading("Sessions", label, h("button", { class: "danger", disabled: session.ending, onclick: () => end(id, label, session) }, session.ending ? "Ending" : "End the session …")),
+    error ? problem(error) : null,
     card("Holds and waits for", {}, held.length === 0 ? empty("It holds nothing, and waits for nothing.")
       : h("ul", { class: "contended" }, held.map((one) => h("li", { key: `${one.slot} ${one.id} ${one.partition}` },
         h("p", { class: "line" }, primitiveLink(one), h("span", { class: "note" }, text.name(one.type.replaceAll("_", " ")))),

@@ -96,8 +96,8 @@ async def test_questions_tell_of_primitives_and_sessions(tmp_path: Path) -> None
     async with served(tmp_path) as (page, client):
         await client.map("users", namespace="shop").put("alice", 1)
         async with client.semaphore("slots", permits=3), client.map("users").lock("bob"):
-            names = await page.answer("/api/primitives?prefix=s")
-            assert [one["name"] for one in names["names"]] == ["slots"]
+            names = await page.answer("/api/primitives?part=s")
+            assert [one["name"] for one in names["names"]] == ["slots", "users"]
             slots = await page.answer("/api/primitive?name=slots")
             assert [(claim["waits"], claim["what"]) for claim in slots["claims"]] == [(False, "1 permit")]
             users = await page.answer("/api/primitive?name=users")
@@ -117,6 +117,22 @@ async def test_questions_tell_of_primitives_and_sessions(tmp_path: Path) -> None
             assert (await client.admin("group", 1))["leader"] == 1
             assert (await page.ask(f"/api/group?group={1 << 70}"))[0] == 400
             assert (await page.answer("/api/group?group=1"))["leader"] == 1
+
+
+@pytest.mark.cluster
+async def test_a_queue_lists_its_newest_dead_letters_however_many_it_has(tmp_path: Path) -> None:
+    async with served(tmp_path) as (page, client):
+        queue, dead = client.work_queue("jobs"), []
+        for more in (1, 99, 1, 99, 1, 700):
+            await queue.submit_many(range(more))
+            async with trio.open_nursery() as nursery:
+                while (await queue.stats()).ready:
+                    for task in await queue.take_many(100):
+                        dead.append(task.id)
+                        nursery.start_soon(task.fail, None)
+            await queue.submit_many(range(1000), delay=3600)
+            shown = (await page.answer("/api/queue?name=jobs"))["dead"]
+            assert [task["id"] for task in shown] == sorted(dead, reverse=True)[:100]
 
 
 @pytest.mark.cluster

@@ -323,8 +323,7 @@ public final class DistributedWorkQueue<V> {
     /**
      * Iterates over the dead letters, the tasks that are no longer retried, like <code>tasks</code>.
      *
-     * <p>A dead letter has no error text if its last attempt passed its timeout, or lost its worker. Read
-     * the worker's log then.
+     * <p>A dead letter has no error text if its last attempt lost its worker. Read the worker's log then.
      *
      * @param options <code>read</code> (ReadLevel), <code>timeout</code>
      */

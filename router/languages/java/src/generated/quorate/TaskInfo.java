@@ -17,8 +17,9 @@ package quorate;
  *
  * @param reason Why the task is dead; empty if it is not.
  *
- * @param error The error with which a dead letter's last attempt failed, up to 500 bytes. It is empty
- * if that attempt ended without an error. It is also empty in a transaction's result.
+ * @param error The error with which a dead letter's last attempt failed, up to 500 bytes, or
+ * <code>"timed out"</code>. It is empty if that attempt ended without an error. It is also empty in a
+ * transaction's result.
  *
  * @param sequence The task's sequence. Like <code>lane</code>, it is empty if the task has none.
  */

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import json
 from pathlib import Path
 
 import pytest
@@ -13,8 +13,8 @@ from quorate.bench.harness.nodes.cluster import NAMES
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.version import VERSION
-from tests.cluster.operating.httpsrelay import relay
-from tests.helpers.browser import Browser, browser, missing
+from tests.cluster.dashboard.httpsrelay import relay
+from tests.helpers.browser import Browser
 from tests.helpers.devprocess import free_port
 from tests.helpers.devprocess import quorate as quorate_command
 from tests.helpers.nodeprocess import Cluster, a_cluster
@@ -22,24 +22,6 @@ from tests.helpers.nodeprocess import Cluster, a_cluster
 pytestmark = [pytest.mark.cluster, pytest.mark.long("scenarios")]
 EVIL = "<img src=x onerror=document.title='evil'>\u202e" + "long-" * 30
 ENTER, BACKSPACE = "\ue007", "\ue003"
-
-
-@pytest.fixture(scope="module")
-def window(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
-    reason = missing()
-    if reason:
-        pytest.skip(reason)
-    with browser(tmp_path_factory.mktemp("browser")) as opened:
-        yield opened
-
-
-@pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    with a_cluster(tmp_path, groups=4) as nodes:
-        for at, name in enumerate(NAMES):
-            nodes.start(name, more=("--admin", f"127.0.0.1:{nodes.port + 5 + at}"))
-        nodes.wait_until_ready(*NAMES)
-        yield nodes
 
 
 def test_the_dashboard_shows_a_cluster_and_its_failures_and_moves_leaders(
@@ -241,10 +223,10 @@ def test_a_page_shows_answers_that_take_longer_than_its_pause_between_questions(
             window.wait(f"return document.querySelector('tbody')?.innerText.includes('{row}')")
 
 
-def test_a_user_signs_in_with_a_token_over_https(window: Browser, tmp_path: Path) -> None:
+def test_a_user_signs_in_with_a_token_or_a_certificate_over_https(window: Browser, tmp_path: Path) -> None:
     certs = tmp_path / "certs"
     create_ca(certs, 1)
-    for user in ("root", "guest"):
+    for user in ("root", "guest", "bob"):
         create_client(certs, user, 1)
     with a_cluster(tmp_path, groups=1) as nodes:
         for at, name in enumerate(NAMES):
@@ -299,3 +281,18 @@ def test_a_user_signs_in_with_a_token_over_https(window: Browser, tmp_path: Path
             window.wait_for("This cluster serves users only")
             assert token not in window.run("return JSON.stringify(sessionStorage)")
             assert [url for url in window.requested() if url.startswith("http") and own not in url] == []
+
+            # A token's revocation clears an open page.
+            window.press(*token, ENTER)
+            window.wait_for("Replicas")
+            (listed,) = json.loads(quorate_command("token", "ls", "-w", "json", url=url).stdout)
+            assert quorate_command("token", "revoke", listed["id"], url=url).returncode == 0
+            window.wait_for("This token is not valid.")
+            assert "Replicas" not in window.text()
+            window.open("about:blank")
+
+        with relay(nodes.port + 5, certs, server="n1", client="bob") as own:
+            window.open(own)
+            window.wait_for("3 of 3 nodes answer")
+            assert "Sign" not in window.text()
+            window.open("about:blank")
