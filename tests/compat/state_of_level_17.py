@@ -4,7 +4,8 @@ Its cluster began with a revision from the clock. It has each kind of generated 
 restore, of primitives that are deleted, and of an import. A log has a gap, and an election has a deposed
 leader that has yet to resign. A lock is forfeited, and a queue has set an element aside for a short session.
 A work queue has bundles, lanes, lines, outcomes, a removed running task and a task that runs apart.
-The last writes are only in the log.
+A dead letter has timed out, and a state machine has notes of its record's fields. The log has transactions
+with both shortcuts, and a batch of a group's messages. The last writes are only in the log.
 
 To add a stored form, extend :func:`_write` and :func:`check`, and run ``make_store.py``.
 """
@@ -33,6 +34,7 @@ from tests.helpers.replicas import configs, running
 from tests.helpers.waiting import GUARD_S
 
 _PREFIXES: Final = ("restored ", "deleted ", "logged ")
+_ACCOUNTS: Final = 16
 _HOUR_S: Final = 3600
 _YEAR_S: Final = 365 * 24 * _HOUR_S
 
@@ -83,6 +85,40 @@ async def _check_work_queues(client: quorate.Client) -> None:
     assert (task.value, task.attempt, task.failures) == (2, APART_AFTER_LOSSES + 1, 0)
 
 
+async def _write_calls(client: quorate.Client, holder: quorate.Client) -> None:
+    late = client.work_queue("late", attempts=1)
+    await late.submit("task")
+    await late.take(limit=0.05)
+    while not (await late.stats()).dead:  # noqa: ASYNC110
+        await trio.sleep(0.05)
+    await client.machine("door", kind="Door").call("enter", {"name": "first"}, visits=2)
+    # Of these pairs, some share a group. All keys together do not.
+    accounts = client.map("accounts")
+    for keys in (*[(key, key + 1) for key in range(_ACCOUNTS - 1)], range(_ACCOUNTS)):
+        await client.transact(*[(accounts.increment, key) for key in keys], across_groups=True)
+    membership = await holder.group("desk").join("clerk")
+
+    async def answer(message: quorate.Message) -> int:
+        return await client.counter("answered").add(message.value)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(membership.serve, answer)
+        async with trio.open_nursery() as senders:
+            for number in (1, 2, 3):
+                senders.start_soon(client.group("desk").send, "clerk", number)
+        nursery.cancel_scope.cancel()
+
+
+async def _check_calls(client: quorate.Client) -> None:
+    assert [task.error async for task in client.work_queue("late").dead_letters()] == ["timed out"]
+    assert await client.machine("door").ask("look") == {"name": "first", "visits": 2}
+    await client.machine("door").call("enter", {"name": "second"})
+    balances = await client.map("accounts").get_many(range(_ACCOUNTS))
+    assert list(balances.values()) == [2, *[3] * (_ACCOUNTS - 2), 2]
+    assert await client.counter("answered").get() == 6
+    assert await client.group("desk").member("clerk") is not None
+
+
 async def _write(client: quorate.Client, holder: quorate.Client) -> None:
     await client.log("gap").append("after")
     await load(client, await export(client))
@@ -130,6 +166,7 @@ async def check(client: quorate.Client) -> None:
     assert await client.lock("forfeited").holder() is None
     assert await client.lock("forfeited").try_acquire() is None, "its delay applies"
     await _check_work_queues(client)
+    await _check_calls(client)
     decision = await client.rate_limit("rate", rate=1, per=_HOUR_S).try_acquire("used")
     assert decision.retry_after > _HOUR_S, "the key is used up, and has a waiter"
     info = await client.log("gap").info()
@@ -151,12 +188,19 @@ async def main(data: Path) -> None:
             await client.log("gap").append("before")
             await saving.save(client, Path(scratch, "backup"))
         restoring.restore(Path(scratch, "backup"), data, "n1", RestoreOptions(), lock_wait_s=0)
-    restored = quorate.ReplicaConfig(name="n1", data=data, listen=config.listen, cluster=config.cluster)
+    restored = quorate.ReplicaConfig(
+        name="n1",
+        data=data,
+        listen=config.listen,
+        cluster=config.cluster,
+        machines=["tests.compat.machine_of_level_17"],
+    )
     url = f"quorate://{config.listen}"
     async with running(restored) as client, quorate.connect(url, session_timeout=_HOUR_S) as holder:
         await _write(client, holder)
         await _lose_workers(client, url)
         await holder.work_queue("apart").take()
+        await _write_calls(client, holder)
         async with quorate.connect(url, session_timeout=2) as taker, trio.open_nursery() as nursery:
             await _wait_for_rate(holder, nursery)
             await _set_aside(taker)

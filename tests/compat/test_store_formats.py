@@ -249,6 +249,8 @@ def test_a_store_of_level_16_has_one_namespace_as_rows_and_the_other_only_in_its
 @pytest.mark.slow
 async def test_a_store_of_level_17_opens_with_its_high_water_marks_and_gaps(tmp_path: Path) -> None:
     unpack(FIXTURES / "store_level_17.tar.xz", tmp_path)
-    with serving(tmp_path / "data") as url:
+    with serving(
+        tmp_path / "data", module=Path(__file__).with_name("machine_of_level_17.py").read_text()
+    ) as url:
         async with quorate.connect(url, session_timeout=GUARD_S) as client:
             await state_of_level_17.check(client)
