@@ -12,7 +12,7 @@
     <dependency>
       <groupId>quorate</groupId>
       <artifactId>quorate</artifactId>
-      <version>1.3.0</version>
+      <version>2.0.0</version>
     </dependency>
   </dependencies>
 </project>

@@ -3,4 +3,4 @@
 package quorate
 
 // Version is the release of Quorate that has this client.
-const Version = "1.3.0"
+const Version = "2.0.0"

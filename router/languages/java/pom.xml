@@ -3,7 +3,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>quorate</groupId>
   <artifactId>quorate</artifactId>
-  <version>1.3.0</version>
+  <version>2.0.0</version>
   <name>Quorate</name>
   <description>The Java client of Quorate: locks, elections, maps, queues and its other primitives</description>
 
