@@ -90,7 +90,7 @@ class Task(Held, Generic[V]):
 
     An error that looks like a shutdown uses no attempt, so its task can stop one worker after another.
     Such errors are ``sys.exit(0)`` and your own subclasses of ``BaseException``. Catch these errors
-    inside the block.
+    inside the block. ``sys.exit`` with an error code fails the attempt, like any other error.
 
     If a timeout cancels a transaction with the step ``task.complete``, :attr:`lost` can be true although the
     transaction took effect. Read what it wrote to find out.
@@ -165,7 +165,8 @@ class Task(Held, Generic[V]):
         self.id: Final[int] = id
         """The task's number, which :meth:`WorkQueue.submit` returned."""
         self.attempt: Final[int] = attempt
-        """The number of this attempt, starting at 1."""
+        """The number of this attempt, starting at 1. Attempts whose worker was lost count too, so it can
+        exceed the queue's ``attempts``."""
         self.failures: Final[int] = failures
         """How many earlier attempts have failed or timed out. Attempts whose worker was lost do not count."""
         self.lane: Final[str] = lane
