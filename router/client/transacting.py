@@ -56,6 +56,9 @@ class Transacting:
 
         The function may use a total of 64 keys, ranges and steps, in any primitives of one namespace. In all
         other respects, the rules of :meth:`transact` across groups apply.
+
+        Reads create no primitive. A function that only reads existing entries reserves nothing, since one
+        round trip checks them all. A missing entry, a counter or a range needs reservations.
         """
         # Imported late: it loads the map and value types.
         from quorate.primitives.transactions.atomically import Calls, run_atomically
@@ -108,7 +111,12 @@ class Transacting:
         With ``across_groups=True``, the steps may use any primitives of one namespace, and any keys,
         in up to 64 slots. That takes three round trips, or one if a single group has all slots. After a
         conflict, it takes one for each slot, plus one. Each slot has its own events, and may have its own
-        revision.
+        revision. If several steps would fail, ``NotApplied.index`` names any one of them.
+
+        Locks are reserved last, one by one. A further round trip checks the groups that the client has not
+        heard from for a second. A transaction within one group commits in one log entry, and reserves only if
+        its data stay reserved, a slot is moving, it takes locks or tasks in several slots, or it would
+        overtake one of its client's writes.
 
         A grant's ``check`` fences the other steps: they take effect only while the grant is held.
 
