@@ -62,7 +62,11 @@ def step(together: Any, signature: Any) -> steps.Step[int]:
     For a transaction with ``across_groups=True``, pass the client as ``together``. The task can then go to
     any queue. Otherwise pass ``client.together(key)``, and put the task's queue under that key with the
     broker's option ``together``. Raises ValueError if the keys differ, and TooLarge if the message exceeds 1
-    MiB."""
+    MiB. For the task's result, call ``signature.freeze()`` first.
+
+    Set the option in all programs and workers. ``{"together": {"shipping": "inventory"}}`` co-locates the
+    queue ``shipping`` with ``client.together("inventory")``. That is a different work queue from the ordinary
+    one of the same name, so choose a new name or drain the old queue first."""
     app = signature.app
     client, options = _broker(app)
     if app.conf.task_always_eager:

@@ -91,6 +91,10 @@ class Transport(base.Transport):
       whole worker.
     - A queue can run below the ``rate`` of its ``set_limits`` if its workers serve several queues, and have
       reached their prefetch count. Give it its own workers.
+    - Queue arguments that only tune RabbitMQ's storage, such as ``x-queue-type`` and ``x-queue-mode``, are
+      accepted.
+    - If ``prefix`` does not end in ``celery/``, the label ``queue`` of the metrics has the work queue's whole
+      name.
     - With ``task_protocol = 1``, a task's ``expires`` removes its message, unless that is uncompressed JSON.
     - As on Redis, a worker can exit with ``file descriptor is None`` when it reconnects after hard time
       limits have killed several prefork children.
