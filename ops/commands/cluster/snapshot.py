@@ -55,6 +55,10 @@ async def save(
     A directory gets a new file, which stores only what has changed since the other backups there. An existing
     file must be empty, or a backup of this cluster. It is replaced once the new backup is complete.
 
+    Writes wait briefly while the backup begins. If it dies in that moment, they continue after about 2 s, or
+    longer on later tries. The backup starts over if a node fails before its groups are saved, or if the
+    backup stalls for a minute. It tries 10 times.
+
     Parameters
     ----------
     target

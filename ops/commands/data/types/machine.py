@@ -157,6 +157,9 @@ async def retry(machine: Machine, /, *ids: CallId, all: Flag = False) -> Answer 
     The calls run with the machine's current version, so upgrade the machine first. A call that fails again is
     kept, its error is printed, and the exit code is 1. Exit code 3: there is no such machine or call.
 
+    The command is refused on a full disk. If --all times out on thousands of calls, repeat it or raise
+    --timeout.
+
     Parameters
     ----------
     name
@@ -174,6 +177,8 @@ async def drop(machine: Machine, /, *ids: CallId, all: Flag = False) -> Answer |
     """Remove failed timers or hooks without running them, and print how many.
 
     Exit code 3: there is no such machine or call.
+
+    If --all times out on thousands of calls, repeat it or raise --timeout.
 
     Parameters
     ----------
