@@ -1,6 +1,7 @@
 # docs/run/kubernetes.md has a complete values file for production, and explains how to operate a cluster.
 
 # The objects are named fullnameOverride, or RELEASE-nameOverride, or by default RELEASE. A cluster cannot be renamed.
+# A name has at most 45 characters and no dot. Before Kubernetes 1.36, it must begin with a letter.
 nameOverride: ""
 fullnameOverride: ""
 
@@ -31,14 +32,15 @@ database:
   secretName: ""
   # The key of the URL in that secret. Default: url.
   key: ""
-  # Each cluster needs its own, and it cannot change. Default: quorate, unless another cluster is there.
+  # Each cluster needs its own, and it cannot change. Default: quorate, but the pods of a new release refuse to start
+  # if another cluster is there.
   schema: ""
   # "lossless" declares that the database's replication is synchronous. Default: checked.
   failover: ""
   # A standby takes over when the active pod was silent for this time. Default: 2s, at least 1s.
   takeover: ""
-  # The CA of the database's certificate, which the pods then verify: {secretName: db-ca, key: ca.crt}. Without it,
-  # the URL must name an sslmode.
+  # The CA of the database's certificate: {secretName: db-ca, key: ca.crt}. The pods then verify that certificate,
+  # unless the URL names another sslmode. Without a CA, the URL must name an sslmode.
   ca: {}
 
 storage:
@@ -47,6 +49,7 @@ storage:
   # Default: the cluster's own.
   className: ""
 
+# If a quota demands limits.cpu, Kubernetes refuses the pods of backups. Give the namespace a LimitRange with a default.
 resources:
   requests: {cpu: 500m, memory: 512Mi}
   limits: {memory: 2Gi}
@@ -68,11 +71,14 @@ apis:
 settings: {}
 
 # How long a pod that leaves for good may take to move its data. A pod that only restarts takes a second,
-# or 30 s if it hangs.
+# or 30 s if it hangs. A stopping pod keeps running while the API server does not say whether it is surplus.
+# If Quorate is not process 1, as with shareProcessNamespace or an init program in your image, a hung pod stays
+# Terminating for all of this time. Then kill the node's process on its host.
 stopSeconds: 3600
 
 # "required": a pod waits for a host of its own. "preferred": pods share a host if no other has room, as in kind or
 # minikube. Default: required. `helm upgrade` keeps the mode of an existing release.
+# Before you set "required" on a running cluster with local disks, move apart any pods that share a host.
 separateHosts: ""
 # Default: over zones and hosts, where possible.
 topologySpreadConstraints: []
@@ -91,7 +97,8 @@ commonAnnotations: {}
 podLabels: {}
 podAnnotations: {}
 
-# As env, volumes and volumeMounts in a pod.
+# As env, volumes and volumeMounts in a pod. Do not mount the volume `data`: only nodes have it, so Kubernetes would
+# refuse the pods of backups.
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
@@ -126,6 +133,8 @@ backup:
   # mounts the claim. The account that runs Helm needs the same permissions on Jobs as on CronJobs.
   # An upgrade fails on an immutable field of that job if you use --force, or a tool such as Kustomize changes the
   # rendered job. Then remove this value once the claim is bound, or delete the job.
+  # Most storage classes bind a claim only when a pod uses it. Argo CD waits for that only with sync waves, with hooks,
+  # or before its version 2.14. Set this value there only in those cases, and remove it once the claim is bound.
   bind: false
 
 # Begins with a backup from a claim, such as a previous release's. It needs replicas: 1. The pod fails if its
@@ -136,4 +145,6 @@ backup:
 restore:
   claimName: ""
   # The name of a backup in that claim. Default: the newest.
+  # Backups are named after their time in UTC, as in 2026-05-01T030002.417Z.backup. If the file does not exist, the
+  # pod's log lists those that do. Correct the value, and delete the pod.
   file: ""
