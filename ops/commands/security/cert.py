@@ -135,12 +135,15 @@ def revoke(name: str, /, *, directory: Folder = DIRECTORY, write: GlobalFormat =
     """Revoke a lost or stolen certificate of a node or a client.
 
     This adds the certificate to a revocation list in ca.crt, and prints the length of the list. Copy that
-    file to all
-    nodes: within two seconds they refuse the certificate, and close its connections. Only then create a new
-    certificate, with --force.
+    file to all nodes: within two seconds they refuse the certificate, and close its connections. Only then
+    create a new certificate, with --force.
 
     etcd clients cannot read the list, so ca-certificates-only.pem has the same CA certificates but no
     revocation list.
+
+    Revoking an intermediate CA revokes every certificate below it. A list applies to all CAs with its
+    issuer's name. So if your own CA counts its serial numbers up, give its successor another name or higher
+    numbers.
 
     Parameters
     ----------
