@@ -6,6 +6,9 @@ list, and then exits with 1. It builds etcd with Go.
 
 The seed chooses the sizes, and any 15 consecutive seeds cover every size. Only the answers are compared, not
 their latency.
+
+`make test-all` compares a node with recorded answers instead. After you change a trial, record them again
+with `--record tests/fixtures/etcd_answers.gz --requests 800`.
 """
 
 from __future__ import annotations

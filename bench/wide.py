@@ -3,6 +3,9 @@
 It starts three nodes, fills primitives of each size, and then times the reads and the writes. Values have 128
 bytes. In a row that ends with "each", an operation is one entry. A feature whose cost for each operation
 rises with the size grows faster than its job.
+
+Each row is one short sample, so repeat a surprising one with --match and a higher --cpu. To time another
+call, add a line to bench/load/wide/features.py.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 Each is named after the switch of ``OldRules`` that it needs, and is recorded at the last level with that rule
 and at the next one.
+
+``test_replay.py`` expects a replay to fail without any one switch, so a new switch needs a log here. Then
+record the logs again with ``python -m tests.compat.record_logs``.
 """
 
 from __future__ import annotations

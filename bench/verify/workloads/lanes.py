@@ -1,4 +1,9 @@
-"""A scripted workload for the lanes, sequences, keys, results and controls of work queues."""
+"""A scripted workload for the lanes, sequences, keys, results and controls of work queues.
+
+It makes random calls on many short-lived queues, and ``checker/whole_queue.py`` checks every result. No take
+waits, and no delay runs out; ``tenants.py`` covers those. Simulate both with ``--workloads lanes,tenants
+--callers 4 --faults crash,depose,isolate,transfer,client,move,new_group,merge``.
+"""
 
 from __future__ import annotations
 

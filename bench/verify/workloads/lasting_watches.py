@@ -1,4 +1,10 @@
-"""A workload whose watches last through all faults, so that the checker can find one that falls silent."""
+"""A workload whose watches last through all faults, so that the checker can find one that falls silent.
+
+That needs a partition of over ten seconds: ``--faults lasting_cut --fault-ms 20000`` in the simulator, or
+``--faults partial,long-one-way`` on real processes. Run this workload alone, because a client moves any watch
+that delays its own calls. Leave out the fault ``client``, which can keep a watcher away for longer.
+``tests/languages/test_histories.py -k links`` does the same for Go and Java.
+"""
 
 from __future__ import annotations
 

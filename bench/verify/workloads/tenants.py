@@ -1,5 +1,8 @@
 """A workload for one long-lived work queue with many tenants. Unlike ``lanes``, it has workers that wait, and
-delays, timeouts and rates that run out."""
+delays, timeouts and rates that run out.
+
+It checks the order and the limits, that no submission is lost, and that each task has one outcome.
+"""
 
 from __future__ import annotations
 
