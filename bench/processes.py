@@ -1,6 +1,10 @@
 """``python -m quorate.bench.processes --minutes 60``: runs episodes of faults on real nodes, one after the
 other, and writes a report.
 
+Each episode starts a new cluster, injects faults under load, and heals them. Then writes must work in all
+partitions, all replicas must have equal hashes, and the checker must find no violation. Otherwise the program
+exits with code 1, and keeps the episode's logs and data.
+
 ``python -m quorate.bench.processes gap``: how long writes pause when a leader's node is killed.
 ``python -m quorate.bench.processes grow``: the effect on calls while the cluster grows and shrinks.
 ``python -m quorate.bench.processes distance``: elections and pauses of nodes that are far apart.

@@ -1,4 +1,8 @@
-"""What the documentation shows is run: programs and commands marked as runnable, against a real node."""
+"""What the documentation shows is run: programs and commands marked as runnable, against a real node.
+
+A ``python`` block is a program of its own. In a ``console`` block, each command's output must match the lines
+below it, where ``...`` stands for any text. The address ``127.0.0.1:7400`` becomes that of the test cluster.
+"""
 
 from __future__ import annotations
 

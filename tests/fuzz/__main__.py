@@ -3,7 +3,10 @@ fails.
 
 It starts with the target's examples and its corpus. ``--keep N`` makes the smallest set of inputs with the
 same coverage the new corpus, at most N of every size. A failing input is written to a file in the working
-directory, and the exit code is 1. Needs the extra ``fuzz``.
+directory, and the exit code is 1. After a fix, keep that input in ``tests/fuzz/corpus``, or as a test in
+``test_found.py``. ``--target all`` runs every target.
+
+It needs x86-64 Linux, and the extra ``fuzz``: ``pip install --require-hashes -r requirements/fuzz.lock``.
 """
 
 from __future__ import annotations

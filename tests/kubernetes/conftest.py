@@ -1,4 +1,9 @@
-"""Fixtures for tests on Kubernetes' real servers. Mark those tests ``long("kubernetes")``."""
+"""Fixtures for tests on Kubernetes' real servers. Mark those tests ``long("kubernetes")``.
+
+``kubernetes`` starts no pod, and tests scheduling, rights and validation. ``kubelets`` adds three hosts, and
+tests installation, upgrades, scaling, a dead host, backups, PostgreSQL and the manual's commands. The fake
+API server in ``tests/cluster`` tests the controller's decisions, and pods with lost or old volumes. Outside
+``make test-long``, add ``.venv/kubernetes/bin`` to ``PATH`` for kubectl and helm."""
 
 from __future__ import annotations
 
