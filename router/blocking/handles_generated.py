@@ -52,60 +52,12 @@ from quorate.router.client.namespaces import Namespace
 from quorate.router.shardmap import ShardMap
 
 __all__ = [
-    "Acquirer",
-    "Barrier",
-    "Client",
-    "Counter",
-    "CounterMap",
-    "Election",
-    "Entering",
-    "Etcd",
-    "Fence",
-    "Grant",
-    "Group",
-    "Handle",
-    "Held",
-    "HeldLocks",
-    "IdGenerator",
-    "Items",
-    "KeyGrant",
-    "KeyLock",
-    "KeyedHandle",
-    "Kv",
-    "KvLease",
-    "Latch",
-    "List",
-    "Lock",
-    "Locks",
-    "Log",
-    "Machine",
-    "Map",
-    "Membership",
-    "Multimap",
-    "Permit",
-    "Queue",
-    "RateLimit",
-    "ReadGrant",
-    "ReadLock",
-    "ReadWriteLock",
-    "Registration",
-    "Round",
-    "Semaphore",
-    "Session",
-    "Set",
-    "SortedMap",
-    "SortedSet",
-    "Task",
-    "Term",
-    "Together",
-    "Transaction",
-    "Tree",
-    "Value",
-    "Watch",
-    "Work",
-    "WorkQueue",
-    "WriteGrant",
-    "WriteLock",
+    "Acquirer", "Barrier", "Client", "Counter", "CounterMap", "Election", "Entering", "Etcd", "Fence",
+    "Grant", "Group", "Handle", "Held", "HeldLocks", "IdGenerator", "Items", "KeyGrant", "KeyLock",
+    "KeyedHandle", "Kv", "KvLease", "Latch", "List", "Lock", "Locks", "Log", "Machine", "Map",
+    "Membership", "Multimap", "Permit", "Queue", "RateLimit", "ReadGrant", "ReadLock", "ReadWriteLock",
+    "Registration", "Round", "Semaphore", "Session", "Set", "SortedMap", "SortedSet", "Task", "Term",
+    "Together", "Transaction", "Tree", "Value", "Watch", "Work", "WorkQueue", "WriteGrant", "WriteLock",
 ]
 
 
@@ -113,14 +65,8 @@ class TypedOpeners(Remote):
     """One method for each type, which returns a handle."""
 
     def map(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        type: TypeForm[V] = UNTYPED,
-        partitions: int | None = None,
-        pinned: bool = False,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        partitions: int | None = None, pinned: bool = False, read: ReadLevel = LINEARIZABLE
     ) -> Map[V]:
         """The map ``name``; see :class:`Map`."""
         return self._open(
@@ -132,93 +78,57 @@ class TypedOpeners(Remote):
         return self._open("counter", name, namespace=namespace, read=read)
 
     def lock(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        reentrant: bool = False,
-        delay: Duration | None = None,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, reentrant: bool = False,
+        delay: Duration | None = None, read: ReadLevel = LINEARIZABLE
     ) -> Lock:
         """The lock ``name``; see :class:`Lock`."""
         return self._open("lock", name, namespace=namespace, reentrant=reentrant, delay=delay, read=read)
 
     def value(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        type: TypeForm[V] = UNTYPED,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE
     ) -> Value[V]:
         """The value ``name``; see :class:`Value`."""
         return self._open("value", name, namespace=namespace, type=type, read=read)
 
     def set(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        partitions: int | None = None,
-        pinned: bool = False,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, partitions: int | None = None, pinned: bool = False,
+        read: ReadLevel = LINEARIZABLE
     ) -> Set:
         """The set ``name``; see :class:`Set`."""
         return self._open("set", name, namespace=namespace, partitions=partitions, pinned=pinned, read=read)
 
     def queue(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        type: TypeForm[V] = UNTYPED,
-        capacity: int | None = None,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        capacity: int | None = None, read: ReadLevel = LINEARIZABLE
     ) -> Queue[V]:
         """The queue ``name``; see :class:`Queue`."""
         return self._open("queue", name, namespace=namespace, type=type, capacity=capacity, read=read)
 
     def election(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        type: TypeForm[V] = UNTYPED,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE
     ) -> Election[V]:
         """The election ``name``; see :class:`Election`."""
         return self._open("election", name, namespace=namespace, type=type, read=read)
 
     def list(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        type: TypeForm[V] = UNTYPED,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE
     ) -> List[V]:
         """The list ``name``; see :class:`List`."""
         return self._open("list", name, namespace=namespace, type=type, read=read)
 
     def work_queue(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        type: TypeForm[V] = UNTYPED,
-        attempts: int | None = None,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        attempts: int | None = None, read: ReadLevel = LINEARIZABLE
     ) -> WorkQueue[V]:
         """The work queue ``name``; see :class:`WorkQueue`."""
         return self._open("work_queue", name, namespace=namespace, type=type, attempts=attempts, read=read)
 
     def semaphore(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        permits: int | None = None,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, permits: int | None = None,
+        read: ReadLevel = LINEARIZABLE
     ) -> Semaphore:
         """The semaphore ``name``; see :class:`Semaphore`."""
         return self._open("semaphore", name, namespace=namespace, permits=permits, read=read)
@@ -230,13 +140,8 @@ class TypedOpeners(Remote):
         return self._open("read_write_lock", name, namespace=namespace, read=read)
 
     def counter_map(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        partitions: int | None = None,
-        pinned: bool = False,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, partitions: int | None = None, pinned: bool = False,
+        read: ReadLevel = LINEARIZABLE
     ) -> CounterMap:
         """The counter map ``name``; see :class:`CounterMap`."""
         return self._open(
@@ -244,14 +149,8 @@ class TypedOpeners(Remote):
         )
 
     def multimap(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        type: TypeForm[V] = UNTYPED,
-        partitions: int | None = None,
-        pinned: bool = False,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        partitions: int | None = None, pinned: bool = False, read: ReadLevel = LINEARIZABLE
     ) -> Multimap[V]:
         """The multimap ``name``; see :class:`Multimap`."""
         return self._open(
@@ -259,55 +158,29 @@ class TypedOpeners(Remote):
         )
 
     def group(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        type: TypeForm[V] = UNTYPED,
-        message_type: TypeForm[M] = UNTYPED,
-        reply_type: TypeForm[R] = UNTYPED,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        message_type: TypeForm[M] = UNTYPED, reply_type: TypeForm[R] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE
     ) -> Group[V, M, R]:
         """The group ``name``; see :class:`Group`."""
         return self._open(
-            "group",
-            name,
-            namespace=namespace,
-            type=type,
-            message_type=message_type,
-            reply_type=reply_type,
-            read=read,
+            "group", name, namespace=namespace, type=type, message_type=message_type, reply_type=reply_type,
+            read=read
         )
 
     def sorted_map(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        type: TypeForm[V] = UNTYPED,
-        partitions: int | None = None,
-        pinned: bool = False,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        partitions: int | None = None, pinned: bool = False, read: ReadLevel = LINEARIZABLE
     ) -> SortedMap[V]:
         """The sorted map ``name``; see :class:`SortedMap`."""
         return self._open(
-            "sorted_map",
-            name,
-            namespace=namespace,
-            type=type,
-            partitions=partitions,
-            pinned=pinned,
-            read=read,
+            "sorted_map", name, namespace=namespace, type=type, partitions=partitions, pinned=pinned,
+            read=read
         )
 
     def sorted_set(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        partitions: int | None = None,
-        pinned: bool = False,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, partitions: int | None = None, pinned: bool = False,
+        read: ReadLevel = LINEARIZABLE
     ) -> SortedSet:
         """The sorted set ``name``; see :class:`SortedSet`."""
         return self._open(
@@ -315,23 +188,15 @@ class TypedOpeners(Remote):
         )
 
     def latch(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        count: int | None = None,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, count: int | None = None,
+        read: ReadLevel = LINEARIZABLE
     ) -> Latch:
         """The latch ``name``; see :class:`Latch`."""
         return self._open("latch", name, namespace=namespace, count=count, read=read)
 
     def barrier(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        parties: int | None = None,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, parties: int | None = None,
+        read: ReadLevel = LINEARIZABLE
     ) -> Barrier:
         """The barrier ``name``; see :class:`Barrier`."""
         return self._open("barrier", name, namespace=namespace, parties=parties, read=read)
@@ -343,49 +208,26 @@ class TypedOpeners(Remote):
         return self._open("id_generator", name, namespace=namespace, block=block, read=read)
 
     def rate_limit(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        rate: int | None = None,
-        per: Duration = 1.0,
-        burst: int | None = None,
-        partitions: int | None = None,
-        pinned: bool = False,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, rate: int | None = None, per: Duration = 1.0,
+        burst: int | None = None, partitions: int | None = None, pinned: bool = False,
+        read: ReadLevel = LINEARIZABLE
     ) -> RateLimit:
         """The rate limit ``name``; see :class:`RateLimit`."""
         return self._open(
-            "rate_limit",
-            name,
-            namespace=namespace,
-            rate=rate,
-            per=per,
-            burst=burst,
-            partitions=partitions,
-            pinned=pinned,
-            read=read,
+            "rate_limit", name, namespace=namespace, rate=rate, per=per, burst=burst, partitions=partitions,
+            pinned=pinned, read=read
         )
 
     def log(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        type: TypeForm[V] = UNTYPED,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE
     ) -> Log[V]:
         """The log ``name``; see :class:`Log`."""
         return self._open("log", name, namespace=namespace, type=type, read=read)
 
     def machine(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        kind: type | str | None = None,
-        auto_upgrade: bool = False,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, kind: type | str | None = None,
+        auto_upgrade: bool = False, read: ReadLevel = LINEARIZABLE
     ) -> Machine:
         """The machine ``name``; see :class:`Machine`."""
         return self._open(
@@ -393,23 +235,15 @@ class TypedOpeners(Remote):
         )
 
     def tree(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        type: TypeForm[V] = UNTYPED,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE
     ) -> Tree[V]:
         """The tree ``name``; see :class:`Tree`."""
         return self._open("tree", name, namespace=namespace, type=type, read=read)
 
     def kv(
-        self,
-        name: str,
-        *,
-        namespace: str | None = None,
-        type: TypeForm[V] = UNTYPED,
-        read: ReadLevel = LINEARIZABLE,
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE
     ) -> Kv[V]:
         """The kv ``name``; see :class:`Kv`."""
         return self._open("kv", name, namespace=namespace, type=type, read=read)
@@ -507,13 +341,8 @@ class Client(Openers, ClientBase):
         return self._call(timeout, "exists", name, namespace=namespace)
 
     def primitives(
-        self,
-        prefix: str = "",
-        type: str | None = None,
-        *,
-        namespace: str | None = None,
-        together: str | None = None,
-        timeout: Duration | None = None,
+        self, prefix: str = "", type: str | None = None, *, namespace: str | None = None,
+        together: str | None = None, timeout: Duration | None = None
     ) -> Items[Listing]:
         """Lists primitives, ordered by name. Each item has ``name``, ``type``, ``created`` (a revision) and
         ``partitions``.
@@ -651,16 +480,9 @@ class KeyedHandle(Handle, Generic[V]):
     """A handle of a type whose events concern keys."""
 
     def watch(
-        self,
-        key: Key | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        position: Position | None = None,
-        initial: bool = False,
-        previous: bool = False,
-        progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES,
-        timeout: Duration | None = None,
+        self, key: Key | None = None, *, prefix: str | bytes | None = None, position: Position | None = None,
+        initial: bool = False, previous: bool = False, progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES, timeout: Duration | None = None
     ) -> Watch[V]:
         """Watches the changes from now on; see :class:`Watch`.
 
@@ -679,15 +501,8 @@ class KeyedHandle(Handle, Generic[V]):
         created, and begins with the first event.
         """
         return self._iterate(
-            timeout,
-            "watch",
-            key,
-            prefix=prefix,
-            position=position,
-            initial=initial,
-            previous=previous,
-            progress=progress,
-            buffer_bytes=buffer_bytes,
+            timeout, "watch", key, prefix=prefix, position=position, initial=initial, previous=previous,
+            progress=progress, buffer_bytes=buffer_bytes
         )
 
 
@@ -743,28 +558,21 @@ class Map(KeyedHandle[V], MapOf[V]):
 
     @overload
     def get(
-        self: Map[Never],
-        key: Key,
-        default: Any = None,
-        *,
-        read: ReadLevel | None = None,
-        timeout: Duration | None = None,
+        self: Map[Never], key: Key, default: Any = None, *, read: ReadLevel | None = None,
+        timeout: Duration | None = None
     ) -> Any: ...
     @overload
     def get(
-        self,
-        key: Key,
-        default: None = None,
-        *,
-        read: ReadLevel | None = None,
-        timeout: Duration | None = None,
+        self, key: Key, default: None = None, *, read: ReadLevel | None = None,
+        timeout: Duration | None = None
     ) -> V | None: ...
     @overload
     def get(
         self, key: Key, default: D, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> V | D: ...
     def get(
-        self, key: Key, default: Any = None, *, read: ReadLevel | None = None, timeout: Duration | None = None
+        self, key: Key, default: Any = None, *, read: ReadLevel | None = None,
+        timeout: Duration | None = None
     ) -> Any:
         """Returns the value of ``key``, or ``default`` if there is no entry. None can be a stored value:
         pass another default, or call :meth:`entry`, to tell the two apart. Raises Unreadable if the
@@ -792,14 +600,8 @@ class Map(KeyedHandle[V], MapOf[V]):
         return self._call(timeout, "check", key, revision=revision)
 
     def put(
-        self,
-        key: Key,
-        value: V,
-        *,
-        ttl: Duration | None = None,
-        session: bool = False,
-        keep_lifetime: bool = False,
-        timeout: Duration | None = None,
+        self, key: Key, value: V, *, ttl: Duration | None = None, session: bool = False,
+        keep_lifetime: bool = False, timeout: Duration | None = None
     ) -> int:
         """Sets the entry and returns its new revision. With ``session``, the entry lives as long as this
         client's session; see :class:`Map`.
@@ -807,14 +609,8 @@ class Map(KeyedHandle[V], MapOf[V]):
         return self._call(timeout, "put", key, value, ttl=ttl, session=session, keep_lifetime=keep_lifetime)
 
     def get_and_put(
-        self,
-        key: Key,
-        value: V,
-        *,
-        ttl: Duration | None = None,
-        session: bool = False,
-        keep_lifetime: bool = False,
-        timeout: Duration | None = None,
+        self, key: Key, value: V, *, ttl: Duration | None = None, session: bool = False,
+        keep_lifetime: bool = False, timeout: Duration | None = None
     ) -> Entry[V] | None:
         """Sets the entry and returns the one it replaced, or None."""
         return self._call(
@@ -822,14 +618,8 @@ class Map(KeyedHandle[V], MapOf[V]):
         )
 
     def put_if_absent(
-        self,
-        key: Key,
-        value: V,
-        *,
-        ttl: Duration | None = None,
-        session: bool = False,
-        keep_lifetime: bool = False,
-        timeout: Duration | None = None,
+        self, key: Key, value: V, *, ttl: Duration | None = None, session: bool = False,
+        keep_lifetime: bool = False, timeout: Duration | None = None
     ) -> bool:
         """Sets the entry if the key has no entry yet. Returns whether it did. ``keep_lifetime`` has no effect
         here.
@@ -839,40 +629,20 @@ class Map(KeyedHandle[V], MapOf[V]):
         )
 
     def replace(
-        self,
-        key: Key,
-        value: V,
-        *,
-        revision: int,
-        ttl: Duration | None = None,
-        session: bool = False,
-        keep_lifetime: bool | None = None,
-        timeout: Duration | None = None,
+        self, key: Key, value: V, *, revision: int, ttl: Duration | None = None, session: bool = False,
+        keep_lifetime: bool | None = None, timeout: Duration | None = None
     ) -> bool:
         """Sets the entry if its value still has ``revision``. Returns whether it did. The entry keeps its
         lifetime, unless the call names another.
         """
         return self._call(
-            timeout,
-            "replace",
-            key,
-            value,
-            revision=revision,
-            ttl=ttl,
-            session=session,
-            keep_lifetime=keep_lifetime,
+            timeout, "replace", key, value, revision=revision, ttl=ttl, session=session,
+            keep_lifetime=keep_lifetime
         )
 
     def compare_and_set(
-        self,
-        key: Key,
-        old: V,
-        new: V,
-        *,
-        ttl: Duration | None = None,
-        session: bool = False,
-        keep_lifetime: bool | None = None,
-        timeout: Duration | None = None,
+        self, key: Key, old: V, new: V, *, ttl: Duration | None = None, session: bool = False,
+        keep_lifetime: bool | None = None, timeout: Duration | None = None
     ) -> bool:
         """Sets the entry to ``new`` if it exists and its value is ``old``. Returns whether it did. The entry
         keeps its lifetime, unless the call names another. The two encoded values together may have at most
@@ -887,7 +657,8 @@ class Map(KeyedHandle[V], MapOf[V]):
         )
 
     def remove(
-        self, key: Key, *, revision: int | None = None, value: V = _ANY_VALUE, timeout: Duration | None = None
+        self, key: Key, *, revision: int | None = None, value: V = _ANY_VALUE,
+        timeout: Duration | None = None
     ) -> bool:
         """Removes the entry, and returns whether it did. If ``value`` or ``revision`` is given, the entry is
         removed only if it has that value or revision. Values are compared as by :meth:`compare_and_set`.
@@ -926,15 +697,8 @@ class Map(KeyedHandle[V], MapOf[V]):
         return self._call(timeout, "set_ttl", key, ttl)
 
     def increment(
-        self,
-        key: Key,
-        n: int = 1,
-        *,
-        create: bool = True,
-        ttl: Duration | None = None,
-        session: bool = False,
-        keep_lifetime: bool = False,
-        timeout: Duration | None = None,
+        self, key: Key, n: int = 1, *, create: bool = True, ttl: Duration | None = None,
+        session: bool = False, keep_lifetime: bool = False, timeout: Duration | None = None
     ) -> int:
         """Adds ``n``, which may be negative, to the entry's int and returns the sum. A missing entry counts
         as 0. If ``create`` is false, a missing entry raises KeyError instead. Raises TypeError if the
@@ -944,18 +708,13 @@ class Map(KeyedHandle[V], MapOf[V]):
         the time to live. With ``keep_lifetime``, only the call that creates the entry sets it.
         """
         return self._call(
-            timeout, "increment", key, n, create=create, ttl=ttl, session=session, keep_lifetime=keep_lifetime
+            timeout, "increment", key, n, create=create, ttl=ttl, session=session,
+            keep_lifetime=keep_lifetime
         )
 
     def add_once(
-        self,
-        key: Key,
-        member: Key,
-        *,
-        ttl: Duration | None = None,
-        session: bool = False,
-        keep_lifetime: bool = False,
-        timeout: Duration | None = None,
+        self, key: Key, member: Key, *, ttl: Duration | None = None, session: bool = False,
+        keep_lifetime: bool = False, timeout: Duration | None = None
     ) -> Added:
         """Adds 1 to the entry's int, unless the entry has counted ``member`` before. For example, it can
         count the finished parts of a job correctly even if a part reports twice. A member is a str, bytes
@@ -991,50 +750,24 @@ class Map(KeyedHandle[V], MapOf[V]):
 
     @overload
     def compute(
-        self: Map[Never],
-        key: Key,
-        function: Callable[[Any], Any],
-        default: Any = None,
-        *,
-        ttl: Duration | None = None,
-        session: bool = False,
-        keep_lifetime: bool | None = None,
-        timeout: Duration | None = None,
+        self: Map[Never], key: Key, function: Callable[[Any], Any], default: Any = None, *,
+        ttl: Duration | None = None, session: bool = False, keep_lifetime: bool | None = None,
+        timeout: Duration | None = None
     ) -> Any: ...
     @overload
     def compute(
-        self,
-        key: Key,
-        function: Callable[[V | None], V],
-        default: None = None,
-        *,
-        ttl: Duration | None = None,
-        session: bool = False,
-        keep_lifetime: bool | None = None,
-        timeout: Duration | None = None,
+        self, key: Key, function: Callable[[V | None], V], default: None = None, *,
+        ttl: Duration | None = None, session: bool = False, keep_lifetime: bool | None = None,
+        timeout: Duration | None = None
     ) -> V: ...
     @overload
     def compute(
-        self,
-        key: Key,
-        function: Callable[[V | D], V],
-        default: D,
-        *,
-        ttl: Duration | None = None,
-        session: bool = False,
-        keep_lifetime: bool | None = None,
-        timeout: Duration | None = None,
+        self, key: Key, function: Callable[[V | D], V], default: D, *, ttl: Duration | None = None,
+        session: bool = False, keep_lifetime: bool | None = None, timeout: Duration | None = None
     ) -> V: ...
     def compute(
-        self,
-        key: Key,
-        function: Callable[[Any], V],
-        default: Any = None,
-        *,
-        ttl: Duration | None = None,
-        session: bool = False,
-        keep_lifetime: bool | None = None,
-        timeout: Duration | None = None,
+        self, key: Key, function: Callable[[Any], V], default: Any = None, *, ttl: Duration | None = None,
+        session: bool = False, keep_lifetime: bool | None = None, timeout: Duration | None = None
     ) -> Any:
         """Calls ``function`` with the entry's value, stores the result in the entry, and returns it. If
         there is no entry, ``function`` gets ``default``. If another client changes the entry meanwhile,
@@ -1069,13 +802,8 @@ class Map(KeyedHandle[V], MapOf[V]):
         return self._call(timeout, "get_many", self._copy_iterable(keys), read=read)
 
     def put_many(
-        self,
-        items: Mapping[Any, V],
-        *,
-        ttl: Duration | None = None,
-        session: bool = False,
-        keep_lifetime: bool = False,
-        timeout: Duration | None = None,
+        self, items: Mapping[Any, V], *, ttl: Duration | None = None, session: bool = False,
+        keep_lifetime: bool = False, timeout: Duration | None = None
     ) -> None:
         """Sets all these entries, in batches. Each batch is one atomic command, and holds up to 160 entries
         and 1 MiB for one partition. With ``session`` or ``keep_lifetime``, a batch holds up to 80
@@ -1310,11 +1038,8 @@ class Value(Handle, Generic[V], ValueOf[V]):
 
     @overload
     def get(
-        self: Value[Never],
-        default: Any = None,
-        *,
-        read: ReadLevel | None = None,
-        timeout: Duration | None = None,
+        self: Value[Never], default: Any = None, *, read: ReadLevel | None = None,
+        timeout: Duration | None = None
     ) -> Any: ...
     @overload
     def get(
@@ -1349,12 +1074,8 @@ class Value(Handle, Generic[V], ValueOf[V]):
 
     @overload
     def get_and_set(
-        self: Value[Never],
-        value: Any,
-        default: Any = None,
-        *,
-        ttl: Duration | None = None,
-        timeout: Duration | None = None,
+        self: Value[Never], value: Any, default: Any = None, *, ttl: Duration | None = None,
+        timeout: Duration | None = None
     ) -> Any: ...
     @overload
     def get_and_set(
@@ -1395,38 +1116,22 @@ class Value(Handle, Generic[V], ValueOf[V]):
 
     @overload
     def compute(
-        self: Value[Never],
-        function: Callable[[Any], Any],
-        default: Any = None,
-        *,
-        ttl: Duration | None = None,
-        timeout: Duration | None = None,
+        self: Value[Never], function: Callable[[Any], Any], default: Any = None, *,
+        ttl: Duration | None = None, timeout: Duration | None = None
     ) -> Any: ...
     @overload
     def compute(
-        self,
-        function: Callable[[V | None], V],
-        default: None = None,
-        *,
-        ttl: Duration | None = None,
-        timeout: Duration | None = None,
+        self, function: Callable[[V | None], V], default: None = None, *, ttl: Duration | None = None,
+        timeout: Duration | None = None
     ) -> V: ...
     @overload
     def compute(
-        self,
-        function: Callable[[V | D], V],
-        default: D,
-        *,
-        ttl: Duration | None = None,
-        timeout: Duration | None = None,
+        self, function: Callable[[V | D], V], default: D, *, ttl: Duration | None = None,
+        timeout: Duration | None = None
     ) -> V: ...
     def compute(
-        self,
-        function: Callable[[Any], V],
-        default: Any = None,
-        *,
-        ttl: Duration | None = None,
-        timeout: Duration | None = None,
+        self, function: Callable[[Any], V], default: Any = None, *, ttl: Duration | None = None,
+        timeout: Duration | None = None
     ) -> Any:
         """Calls ``function`` with the current value, or with ``default`` if it is unset, and stores and
         returns the result. If another client changes the value meanwhile, the function is called again;
@@ -1442,27 +1147,16 @@ class Value(Handle, Generic[V], ValueOf[V]):
         return self._call(timeout, "unset", revision=revision)
 
     def watch(
-        self,
-        *,
-        position: Position | None = None,
-        initial: bool = False,
-        previous: bool = False,
-        progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES,
-        timeout: Duration | None = None,
+        self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
+        progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: Duration | None = None
     ) -> Watch[V]:
         """Watches the changes from now on: ``with value.watch() as events``. Their kinds are ``put``,
         ``removed`` and ``expired``. The options are
         those of :meth:`Map.watch`.
         """
         return self._iterate(
-            timeout,
-            "watch",
-            position=position,
-            initial=initial,
-            previous=previous,
-            progress=progress,
-            buffer_bytes=buffer_bytes,
+            timeout, "watch", position=position, initial=initial, previous=previous, progress=progress,
+            buffer_bytes=buffer_bytes
         )
 
 
@@ -1655,11 +1349,8 @@ class Queue(Handle, Generic[V]):
 
     @overload
     def peek(
-        self: Queue[Never],
-        default: Any = None,
-        *,
-        read: ReadLevel | None = None,
-        timeout: Duration | None = None,
+        self: Queue[Never], default: Any = None, *, read: ReadLevel | None = None,
+        timeout: Duration | None = None
     ) -> Any: ...
     @overload
     def peek(
@@ -1696,14 +1387,8 @@ class Queue(Handle, Generic[V]):
         return self._iterate(None, "__aiter__")
 
     def watch(
-        self,
-        *,
-        position: Position | None = None,
-        initial: bool = False,
-        previous: bool = False,
-        progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES,
-        timeout: Duration | None = None,
+        self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
+        progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: Duration | None = None
     ) -> Watch[V]:
         """Watches the changes from now on: ``with queue.watch() as events``. A ``put`` event means that an
         element was offered, or was put back after a cancelled call. ``removed`` means that an element was
@@ -1711,13 +1396,8 @@ class Queue(Handle, Generic[V]):
         index, which grows along the queue. The options are those of :meth:`Map.watch`.
         """
         return self._iterate(
-            timeout,
-            "watch",
-            position=position,
-            initial=initial,
-            previous=previous,
-            progress=progress,
-            buffer_bytes=buffer_bytes,
+            timeout, "watch", position=position, initial=initial, previous=previous, progress=progress,
+            buffer_bytes=buffer_bytes
         )
 
 
@@ -1799,12 +1479,8 @@ class Election(Handle, Generic[V]):
         return self._iterate(timeout, "observe")
 
     def watch(
-        self,
-        *,
-        position: Position | None = None,
-        progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES,
-        timeout: Duration | None = None,
+        self, *, position: Position | None = None, progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
+        timeout: Duration | None = None
     ) -> Watch:
         """Watches the changes from now on: ``with election.watch() as events``. Their kinds are
         ``led``, whose value is a :class:`Leadership`, and ``vacant``. The options are those of
@@ -1932,12 +1608,8 @@ class List(Handle, Generic[V]):
         return self._call(timeout, "clear")
 
     def slice(
-        self,
-        start: int = 0,
-        stop: int | None = None,
-        *,
-        read: ReadLevel | None = None,
-        timeout: Duration | None = None,
+        self, start: int = 0, stop: int | None = None, *, read: ReadLevel | None = None,
+        timeout: Duration | None = None
     ) -> Items[V]:
         """Iterates with ``for`` over the elements from ``start`` up to but not including ``stop``
         (None: to the end). Neither index may be negative. Each page of up to 1,000 elements and 256 KiB is
@@ -1954,14 +1626,8 @@ class List(Handle, Generic[V]):
         return self._iterate(None, "__aiter__")
 
     def watch(
-        self,
-        *,
-        position: Position | None = None,
-        initial: bool = False,
-        previous: bool = False,
-        progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES,
-        timeout: Duration | None = None,
+        self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
+        progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: Duration | None = None
     ) -> Watch[V]:
         """Watches the changes from now on: ``with list.watch() as events``. Their kinds are ``inserted``,
         ``put`` (replaced), ``removed`` and ``cleared``; an event's key is the element's index at the time
@@ -1972,13 +1638,8 @@ class List(Handle, Generic[V]):
         index, and treat ``listed`` like ``inserted``.
         """
         return self._iterate(
-            timeout,
-            "watch",
-            position=position,
-            initial=initial,
-            previous=previous,
-            progress=progress,
-            buffer_bytes=buffer_bytes,
+            timeout, "watch", position=position, initial=initial, previous=previous, progress=progress,
+            buffer_bytes=buffer_bytes
         )
 
 
@@ -2006,8 +1667,9 @@ class WorkQueue(Serving, Handle, Generic[V]):
 
     An attempt does not count as failed if its worker is stopped, killed or partitioned. But a task may crash
     its workers: if ``attempts`` is given, a task that has lost 10 workers is a dead letter, too, and its
-    ``reason`` says so. So that it takes no other task with it, a worker gets only a few tasks at a time that
-    have lost several workers, and after five losses only one.
+    ``reason`` says so. Workers that are lost within half a session timeout count as one. A task that has lost
+    two workers runs apart from other such tasks, so that it does not take them with it. A worker gets at most
+    64 of them at once, then 16 and 4 after further losses, and only one from the fifth loss on.
 
     A task can be any value that a map accepts. Every call waits for the cluster and raises ``QuorateError``
     if that fails. ``read`` sets the consistency level of a read; the default is the handle's.
@@ -2035,17 +1697,9 @@ class WorkQueue(Serving, Handle, Generic[V]):
     """
 
     def submit(
-        self,
-        value: V,
-        *,
-        priority: int = 0,
-        delay: Duration = 0.0,
-        ttl: Duration | None = None,
-        key: str | None = None,
-        lane: str | None = None,
-        sequence: str | None = None,
-        keep_result: Duration | None = None,
-        timeout: Duration | None = None,
+        self, value: V, *, priority: int = 0, delay: Duration = 0.0, ttl: Duration | None = None,
+        key: str | None = None, lane: str | None = None, sequence: str | None = None,
+        keep_result: Duration | None = None, timeout: Duration | None = None
     ) -> int:
         """Adds a task and returns its id. The task becomes available to workers after ``delay`` seconds. Time
         during which the cluster is down does not count toward the delay.
@@ -2069,55 +1723,28 @@ class WorkQueue(Serving, Handle, Generic[V]):
         :meth:`result`. A duplicate of a waiting task can lengthen that time.
         """
         return self._call(
-            timeout,
-            "submit",
-            value,
-            priority=priority,
-            delay=delay,
-            ttl=ttl,
-            key=key,
-            lane=lane,
-            sequence=sequence,
-            keep_result=keep_result,
+            timeout, "submit", value, priority=priority, delay=delay, ttl=ttl, key=key, lane=lane,
+            sequence=sequence, keep_result=keep_result
         )
 
     def submit_many(
-        self,
-        values: Iterable[V],
-        *,
-        priority: int = 0,
-        delay: Duration = 0.0,
-        ttl: Duration | None = None,
-        lane: str | None = None,
-        sequence: str | None = None,
-        keep_result: Duration | None = None,
-        timeout: Duration | None = None,
+        self, values: Iterable[V], *, priority: int = 0, delay: Duration = 0.0, ttl: Duration | None = None,
+        lane: str | None = None, sequence: str | None = None, keep_result: Duration | None = None,
+        timeout: Duration | None = None
     ) -> list[int]:
         """Adds a task for each value and returns their ids. The tasks are sent in commands of up to 200 tasks
         and 1 MiB. Each command is atomic. The options are those of :meth:`submit`.
         """
         return self._call(
-            timeout,
-            "submit_many",
-            self._copy_iterable(values),
-            priority=priority,
-            delay=delay,
-            ttl=ttl,
-            lane=lane,
-            sequence=sequence,
-            keep_result=keep_result,
+            timeout, "submit_many", self._copy_iterable(values), priority=priority, delay=delay, ttl=ttl,
+            lane=lane, sequence=sequence, keep_result=keep_result
         )
 
     def serve(
-        self,
-        handler: Callable[[Task[V]], object],
-        *,
-        concurrency: int = 1,
-        until: Callable[[], object] | None = None,
-        limit: Duration | None = None,
-        retry_in: Duration | None = DEFAULT_BLOCK_PAUSE,
-        retry_max: Duration | None = None,
-        timeout: Duration | None = None,
+        self, handler: Callable[[Task[V]], object], *, concurrency: int = 1,
+        until: Callable[[], object] | None = None, limit: Duration | None = None,
+        retry_in: Duration | None = DEFAULT_BLOCK_PAUSE, retry_max: Duration | None = None,
+        timeout: Duration | None = None
     ) -> None:
         """Runs ``handler(task)`` for each task, for up to ``concurrency`` tasks at once. The handler is the
         task's block, as in ``with task``. If it returns, the task is completed, with the returned value
@@ -2137,24 +1764,13 @@ class WorkQueue(Serving, Handle, Generic[V]):
         ahead while the queue has a limit, once it has seen a lane, or before ``quorate cluster upgrade``.
         """
         return self._serve(
-            timeout,
-            "serve",
-            handler,
-            concurrency=concurrency,
-            until=until,
-            limit=limit,
-            retry_in=retry_in,
-            retry_max=retry_max,
+            timeout, "serve", handler, concurrency=concurrency, until=until, limit=limit, retry_in=retry_in,
+            retry_max=retry_max
         )
 
     def work(
-        self,
-        n: int = 1,
-        *,
-        limit: Duration | None = None,
-        retry_in: Duration | None = DEFAULT_BLOCK_PAUSE,
-        retry_max: Duration | None = None,
-        timeout: Duration | None = None,
+        self, n: int = 1, *, limit: Duration | None = None, retry_in: Duration | None = DEFAULT_BLOCK_PAUSE,
+        retry_max: Duration | None = None, timeout: Duration | None = None
     ) -> Work[V]:
         """Iterates over tasks for this worker, with ``for``, until :meth:`Work.close` is called. The worker
         has at most ``n`` tasks at a time: the iteration waits until one of them is finished. To work on
@@ -2173,12 +1789,8 @@ class WorkQueue(Serving, Handle, Generic[V]):
         return self._iterate(timeout, "work", n, limit=limit, retry_in=retry_in, retry_max=retry_max)
 
     def take(
-        self,
-        *,
-        limit: Duration | None = None,
-        retry_in: Duration | None = DEFAULT_BLOCK_PAUSE,
-        retry_max: Duration | None = None,
-        timeout: Duration | None = None,
+        self, *, limit: Duration | None = None, retry_in: Duration | None = DEFAULT_BLOCK_PAUSE,
+        retry_max: Duration | None = None, timeout: Duration | None = None
     ) -> Task[V]:
         """Waits for a task and returns it. Waiting workers are served in the order of their calls.
 
@@ -2187,7 +1799,10 @@ class WorkQueue(Serving, Handle, Generic[V]):
         blocks that raise an error: the task is tried again after this many seconds, or becomes a dead letter
         if ``retry_in`` is None. In Python, the default pause starts at one second and doubles with each
         failure, up to a minute. ``retry_max`` sets that maximum, and lets a given ``retry_in`` double too.
-        Such growing pauses are shortened by up to a quarter at random.
+        Such growing pauses are shortened by up to a quarter at random, so that tasks that failed together do
+        not return together. Lost workers do not lengthen a pause. Lower priorities run only during pauses, so
+        set ``attempts`` if ``retry_in`` is short. With ``retry_in=0``, a task keeps its place even after its
+        third attempt.
 
         Raises SessionLost if the lease is lost while waiting, and Overloaded if too many workers wait. A
         cancelled call leaves the queue as it was. Cancelling may take up to a second.
@@ -2195,12 +1810,8 @@ class WorkQueue(Serving, Handle, Generic[V]):
         return self._obtain(timeout, "take", limit=limit, retry_in=retry_in, retry_max=retry_max)
 
     def try_take(
-        self,
-        *,
-        limit: Duration | None = None,
-        retry_in: Duration | None = DEFAULT_BLOCK_PAUSE,
-        retry_max: Duration | None = None,
-        timeout: Duration | None = None,
+        self, *, limit: Duration | None = None, retry_in: Duration | None = DEFAULT_BLOCK_PAUSE,
+        retry_max: Duration | None = None, timeout: Duration | None = None
     ) -> Task[V] | None:
         """Takes a task without waiting. Returns None if no task is ready, if other workers wait, or if a
         pause or the limits permit none. The arguments are those of :meth:`take`.
@@ -2208,13 +1819,8 @@ class WorkQueue(Serving, Handle, Generic[V]):
         return self._obtain(timeout, "try_take", limit=limit, retry_in=retry_in, retry_max=retry_max)
 
     def take_many(
-        self,
-        n: int,
-        *,
-        limit: Duration | None = None,
-        retry_in: Duration | None = DEFAULT_BLOCK_PAUSE,
-        retry_max: Duration | None = None,
-        timeout: Duration | None = None,
+        self, n: int, *, limit: Duration | None = None, retry_in: Duration | None = DEFAULT_BLOCK_PAUSE,
+        retry_max: Duration | None = None, timeout: Duration | None = None
     ) -> list[Task[V]]:
         """Waits for a task like :meth:`take`, and then also takes further tasks that are ready. Returns up to
         ``n`` tasks in queue order. One call returns at most 100 tasks and about 256 KiB.
@@ -2222,11 +1828,8 @@ class WorkQueue(Serving, Handle, Generic[V]):
         return self._obtain(timeout, "take_many", n, limit=limit, retry_in=retry_in, retry_max=retry_max)
 
     def complete_many(
-        self,
-        tasks: Iterable[Task[V]],
-        results: Iterable[Any] | None = None,
-        *,
-        timeout: Duration | None = None,
+        self, tasks: Iterable[Task[V]], results: Iterable[Any] | None = None, *,
+        timeout: Duration | None = None
     ) -> list[bool]:
         """Completes tasks that this client took from this queue, up to 100 in one round trip. Returns for
         each task whether it was completed; see :meth:`Task.complete`. Raises ValueError for a task of
@@ -2243,13 +1846,8 @@ class WorkQueue(Serving, Handle, Generic[V]):
         return self._call(timeout, "configure", attempts=attempts)
 
     def set_limits(
-        self,
-        *,
-        rate: int | None = KEEP,
-        per: Duration = 1.0,
-        burst: int | None = None,
-        running: int | None = KEEP,
-        timeout: Duration | None = None,
+        self, *, rate: int | None = KEEP, per: Duration = 1.0, burst: int | None = None,
+        running: int | None = KEEP, timeout: Duration | None = None
     ) -> None:
         """Limits how many tasks all workers together get from now on. A limit that the call does not name
         stays as it is, and None removes one.
@@ -2271,14 +1869,8 @@ class WorkQueue(Serving, Handle, Generic[V]):
         return self._call(timeout, "limits", read=read)
 
     def set_lane_limits(
-        self,
-        lane: str | None = None,
-        *,
-        rate: int | None = KEEP,
-        per: Duration = 1.0,
-        burst: int | None = None,
-        running: int | None = KEEP,
-        timeout: Duration | None = None,
+        self, lane: str | None = None, *, rate: int | None = KEEP, per: Duration = 1.0,
+        burst: int | None = None, running: int | None = KEEP, timeout: Duration | None = None
     ) -> None:
         """Like :meth:`set_limits`, but limits each lane separately, also that of the tasks without a lane. A
         lane at its limit delays no other.
@@ -2378,14 +1970,8 @@ class WorkQueue(Serving, Handle, Generic[V]):
         return self._iterate(timeout, "dead_letters", read=read)
 
     def watch(
-        self,
-        *,
-        position: Position | None = None,
-        initial: bool = False,
-        previous: bool = False,
-        progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES,
-        timeout: Duration | None = None,
+        self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
+        progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: Duration | None = None
     ) -> Watch[V]:
         """Watches the changes from now on: ``with queue.watch() as events``. A ``put`` event means that a
         task was submitted, and ``removed`` that it was completed or removed. ``returned`` means that a
@@ -2394,13 +1980,8 @@ class WorkQueue(Serving, Handle, Generic[V]):
         removed. An event's key is the task's id. The options are those of :meth:`Map.watch`.
         """
         return self._iterate(
-            timeout,
-            "watch",
-            position=position,
-            initial=initial,
-            previous=previous,
-            progress=progress,
-            buffer_bytes=buffer_bytes,
+            timeout, "watch", position=position, initial=initial, previous=previous, progress=progress,
+            buffer_bytes=buffer_bytes
         )
 
 
@@ -2834,16 +2415,9 @@ class Multimap(Handle, Generic[V]):
         return self._iterate(timeout, "keys", read=read)
 
     def watch(
-        self,
-        key: Key | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        position: Position | None = None,
-        initial: bool = False,
-        previous: bool = True,
-        progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES,
-        timeout: Duration | None = None,
+        self, key: Key | None = None, *, prefix: str | bytes | None = None, position: Position | None = None,
+        initial: bool = False, previous: bool = True, progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES, timeout: Duration | None = None
     ) -> Watch[V]:
         """Watches the changes from now on: ``with multimap.watch() as events``. Their kinds are:
 
@@ -2856,15 +2430,8 @@ class Multimap(Handle, Generic[V]):
         removed.
         """
         return self._iterate(
-            timeout,
-            "watch",
-            key,
-            prefix=prefix,
-            position=position,
-            initial=initial,
-            previous=previous,
-            progress=progress,
-            buffer_bytes=buffer_bytes,
+            timeout, "watch", key, prefix=prefix, position=position, initial=initial, previous=previous,
+            progress=progress, buffer_bytes=buffer_bytes
         )
 
 
@@ -2905,12 +2472,8 @@ class Group(Handle, Generic[V, M, R]):
     """
 
     def join(
-        self,
-        id: Key,
-        metadata: V | None = None,
-        *,
-        grace: Duration | None = None,
-        timeout: Duration | None = None,
+        self, id: Key, metadata: V | None = None, *, grace: Duration | None = None,
+        timeout: Duration | None = None
     ) -> Membership[V, M, R]:
         """Joins the group and returns the membership, which is held until it is released or its lease is
         lost.
@@ -2929,23 +2492,15 @@ class Group(Handle, Generic[V, M, R]):
         return self._obtain(timeout, "join", id, metadata, grace=grace)
 
     def try_join(
-        self,
-        id: Key,
-        metadata: V | None = None,
-        *,
-        grace: Duration | None = None,
-        timeout: Duration | None = None,
+        self, id: Key, metadata: V | None = None, *, grace: Duration | None = None,
+        timeout: Duration | None = None
     ) -> Membership[V, M, R] | None:
         """Like :meth:`join`, but returns None if another client is the member ``id``."""
         return self._obtain(timeout, "try_join", id, metadata, grace=grace)
 
     def register(
-        self,
-        id: Key,
-        metadata: V | None = None,
-        *,
-        grace: Duration | None = None,
-        timeout: Duration | None = None,
+        self, id: Key, metadata: V | None = None, *, grace: Duration | None = None,
+        timeout: Duration | None = None
     ) -> Entering[Registration[V, M, R]]:
         """Keeps this client a member for the duration of a block: ``with group.register("web-1",
         address):``. The block begins once the member has joined, as with :meth:`join`. The member leaves
@@ -3012,13 +2567,8 @@ class Group(Handle, Generic[V, M, R]):
         return self._call(timeout, "send_all", value)
 
     def watch(
-        self,
-        *,
-        position: Position | None = None,
-        initial: bool = False,
-        progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES,
-        timeout: Duration | None = None,
+        self, *, position: Position | None = None, initial: bool = False, progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES, timeout: Duration | None = None
     ) -> Watch:
         """Watches the changes from now on: ``with group.watch() as events``. An event's key is the member's
         id, and its value the :class:`Member`. The kinds are ``joined``, ``updated`` (the member has new
@@ -3026,7 +2576,8 @@ class Group(Handle, Generic[V, M, R]):
         those of :meth:`Map.watch`.
         """
         return self._iterate(
-            timeout, "watch", position=position, initial=initial, progress=progress, buffer_bytes=buffer_bytes
+            timeout, "watch", position=position, initial=initial, progress=progress,
+            buffer_bytes=buffer_bytes
         )
 
 
@@ -3106,13 +2657,8 @@ class SortedMap(Map[V], SortedMapOf[V]):
         return self._call(timeout, "pop_last")
 
     def append(
-        self,
-        prefix: str | bytes,
-        value: V,
-        *,
-        ttl: Duration | None = None,
-        session: bool = False,
-        timeout: Duration | None = None,
+        self, prefix: str | bytes, value: V, *, ttl: Duration | None = None, session: bool = False,
+        timeout: Duration | None = None
     ) -> Key:
         """Adds an entry with a new key, and returns the key. The key is ``prefix`` followed by a 16-digit
         number, as in ``job-0000000000000042``. Numbers only grow and are never reused, so the entries with
@@ -3125,14 +2671,8 @@ class SortedMap(Map[V], SortedMapOf[V]):
         return self._call(timeout, "append", prefix, value, ttl=ttl, session=session)
 
     def range(
-        self,
-        start: Key | None = None,
-        end: Key | None = None,
-        *,
-        limit: int | None = None,
-        reverse: bool = False,
-        read: ReadLevel | None = None,
-        timeout: Duration | None = None,
+        self, start: Key | None = None, end: Key | None = None, *, limit: int | None = None,
+        reverse: bool = False, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[tuple[Key, V]]:
         """Iterates over keys and values from ``start`` to before ``end``, in order, with ``for``. A bound of
         None leaves that side open. ``limit`` is the maximum number of entries to return. ``reverse``
@@ -3145,13 +2685,8 @@ class SortedMap(Map[V], SortedMapOf[V]):
         return self._iterate(timeout, "range", start, end, limit=limit, reverse=reverse, read=read)
 
     def prefix(
-        self,
-        prefix: str | bytes,
-        *,
-        limit: int | None = None,
-        reverse: bool = False,
-        read: ReadLevel | None = None,
-        timeout: Duration | None = None,
+        self, prefix: str | bytes, *, limit: int | None = None, reverse: bool = False,
+        read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[tuple[Key, V]]:
         """Iterates like :meth:`range` over the entries whose keys begin with ``prefix``. Only keys of the
         same type as ``prefix``, str or bytes, match.
@@ -3159,15 +2694,9 @@ class SortedMap(Map[V], SortedMapOf[V]):
         return self._iterate(timeout, "prefix", prefix, limit=limit, reverse=reverse, read=read)
 
     def pages(
-        self,
-        start: Key | None = None,
-        end: Key | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        limit: int | None = None,
-        reverse: bool = False,
-        read: ReadLevel | None = None,
-        timeout: Duration | None = None,
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        limit: int | None = None, reverse: bool = False, read: ReadLevel | None = None,
+        timeout: Duration | None = None
     ) -> Items[Page[tuple[Key, V]]]:
         """Iterates over the pages of a range, or of a prefix. Each page has ``items`` and a ``position``.
         The page reflects all changes of every partition up to that position, and no later change. An
@@ -3192,13 +2721,8 @@ class SortedMap(Map[V], SortedMapOf[V]):
         return self._iterate(timeout, "values", read=read)
 
     def count(
-        self,
-        start: Key | None = None,
-        end: Key | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        read: ReadLevel | None = None,
-        timeout: Duration | None = None,
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> int:
         """Returns the number of entries in a range, or with a prefix. The call reads all their keys, in pages
         as :meth:`range` does. To count all entries without reading them, use :meth:`size`.
@@ -3206,12 +2730,8 @@ class SortedMap(Map[V], SortedMapOf[V]):
         return self._call(timeout, "count", start, end, prefix=prefix, read=read)
 
     def remove_range(
-        self,
-        start: Key | None = None,
-        end: Key | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        timeout: Duration | None = None,
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        timeout: Duration | None = None
     ) -> int:
         """Removes the entries from ``start`` to before ``end``, or those with a prefix. Returns how many it
         removed. Raises ValueError if no argument is given; use :meth:`clear` to remove everything.
@@ -3302,14 +2822,8 @@ class SortedSet(Set):
         return self._call(timeout, "append", prefix, ttl=ttl)
 
     def range(
-        self,
-        start: Key | None = None,
-        end: Key | None = None,
-        *,
-        limit: int | None = None,
-        reverse: bool = False,
-        read: ReadLevel | None = None,
-        timeout: Duration | None = None,
+        self, start: Key | None = None, end: Key | None = None, *, limit: int | None = None,
+        reverse: bool = False, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[Key]:
         """Iterates over the elements from ``start`` to before ``end``, in order, with ``for``. A bound
         of None leaves that side open. ``limit`` is the maximum number of elements to return. ``reverse``
@@ -3322,13 +2836,8 @@ class SortedSet(Set):
         return self._iterate(timeout, "range", start, end, limit=limit, reverse=reverse, read=read)
 
     def prefix(
-        self,
-        prefix: str | bytes,
-        *,
-        limit: int | None = None,
-        reverse: bool = False,
-        read: ReadLevel | None = None,
-        timeout: Duration | None = None,
+        self, prefix: str | bytes, *, limit: int | None = None, reverse: bool = False,
+        read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[Key]:
         """Iterates like :meth:`range` over the elements that begin with ``prefix``. Only elements of the same
         type as ``prefix``, str or bytes, match.
@@ -3336,15 +2845,9 @@ class SortedSet(Set):
         return self._iterate(timeout, "prefix", prefix, limit=limit, reverse=reverse, read=read)
 
     def pages(
-        self,
-        start: Key | None = None,
-        end: Key | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        limit: int | None = None,
-        reverse: bool = False,
-        read: ReadLevel | None = None,
-        timeout: Duration | None = None,
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        limit: int | None = None, reverse: bool = False, read: ReadLevel | None = None,
+        timeout: Duration | None = None
     ) -> Items[Page[Key]]:
         """Iterates over the pages of a range, or of a prefix. Each page has ``items`` and a ``position``.
         The page reflects all changes of every partition up to that position, and no later change. An
@@ -3359,13 +2862,8 @@ class SortedSet(Set):
         return self._iterate(timeout, "elements", read=read)
 
     def count(
-        self,
-        start: Key | None = None,
-        end: Key | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        read: ReadLevel | None = None,
-        timeout: Duration | None = None,
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> int:
         """Returns the number of elements in a range, or with a prefix. The call reads all those elements, in
         pages as :meth:`range` does. To count all elements without reading them, use :meth:`size`.
@@ -3373,12 +2871,8 @@ class SortedSet(Set):
         return self._call(timeout, "count", start, end, prefix=prefix, read=read)
 
     def remove_range(
-        self,
-        start: Key | None = None,
-        end: Key | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        timeout: Duration | None = None,
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        timeout: Duration | None = None
     ) -> int:
         """Removes the elements from ``start`` to before ``end``, or those with a prefix. Returns how many it
         removed. Raises ValueError if no argument is given; use :meth:`clear` to remove everything.
@@ -3754,12 +3248,8 @@ class Log(Handle, Generic[V]):
         return self._call(timeout, "clear")
 
     def retain(
-        self,
-        *,
-        entries: int | None = KEEP,
-        size: int | None = KEEP,
-        age: Duration | None = KEEP,
-        timeout: Duration | None = None,
+        self, *, entries: int | None = KEEP, size: int | None = KEEP, age: Duration | None = KEEP,
+        timeout: Duration | None = None
     ) -> None:
         """Changes the log's retention limits: the number of entries, the total size of their values in
         bytes, and their age in seconds. A limit that the call does not name stays as it is, and None
@@ -3783,20 +3273,16 @@ class Log(Handle, Generic[V]):
         return self._call(timeout, "distance", start, end)
 
     def watch(
-        self,
-        *,
-        position: Position | None = None,
-        initial: bool = False,
-        progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES,
-        timeout: Duration | None = None,
+        self, *, position: Position | None = None, initial: bool = False, progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES, timeout: Duration | None = None
     ) -> Watch[V]:
         """Watches the changes from now on: ``with log.watch() as events``. Each appended entry is a ``put``
         event, whose key is the entry's index. A ``trimmed`` event means that the entries before the
         event's key are removed. The options are those of :meth:`Map.watch`.
         """
         return self._iterate(
-            timeout, "watch", position=position, initial=initial, progress=progress, buffer_bytes=buffer_bytes
+            timeout, "watch", position=position, initial=initial, progress=progress,
+            buffer_bytes=buffer_bytes
         )
 
 
@@ -3826,20 +3312,12 @@ class Machine(Handle):
     ) -> Returned: ...
     @overload
     def call(
-        self,
-        command: str,
-        /,
-        *arguments: codec.Value,
-        timeout: Duration | None = None,
-        **keywords: codec.Value,
+        self, command: str, /, *arguments: codec.Value, timeout: Duration | None = None,
+        **keywords: codec.Value
     ) -> Any: ...
     def call(
-        self,
-        command: Callable[..., Any] | str,
-        /,
-        *arguments: codec.Value,
-        timeout: Duration | None = OMITTED,
-        **keywords: Any,
+        self, command: Callable[..., Any] | str, /, *arguments: codec.Value,
+        timeout: Duration | None = OMITTED, **keywords: Any
     ) -> Any:
         """Runs the command with this name, and returns its result.
 
@@ -3859,34 +3337,17 @@ class Machine(Handle):
     ) -> Returned: ...
     @overload
     def ask(
-        self,
-        query: Callable[..., Returned],
-        /,
-        *arguments: Any,
-        read: ReadLevel,
-        timeout: Duration | None = None,
-        **keywords: Any,
+        self, query: Callable[..., Returned], /, *arguments: Any, read: ReadLevel,
+        timeout: Duration | None = None, **keywords: Any
     ) -> Returned: ...
     @overload
     def ask(
-        self,
-        query: str,
-        /,
-        *arguments: codec.Value,
-        read: ReadLevel | None = None,
-        auto_upgrade: bool = False,
-        timeout: Duration | None = None,
-        **keywords: codec.Value,
+        self, query: str, /, *arguments: codec.Value, read: ReadLevel | None = None,
+        auto_upgrade: bool = False, timeout: Duration | None = None, **keywords: codec.Value
     ) -> Any: ...
     def ask(
-        self,
-        query: Callable[..., Any] | str,
-        /,
-        *arguments: codec.Value,
-        read: ReadLevel | None = OMITTED,
-        auto_upgrade: bool = False,
-        timeout: Duration | None = OMITTED,
-        **keywords: Any,
+        self, query: Callable[..., Any] | str, /, *arguments: codec.Value, read: ReadLevel | None = OMITTED,
+        auto_upgrade: bool = False, timeout: Duration | None = OMITTED, **keywords: Any
     ) -> Any:
         """Returns the result of the query with this name. Before the machine's first command, the query runs
         on empty tables; without ``kind``, the result is then None. Raises UpgradeNeeded if the machine
@@ -3928,26 +3389,15 @@ class Machine(Handle):
         return self._call(timeout, "drop", id)
 
     def watch(
-        self,
-        key: Key | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        position: Position | None = None,
-        progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES,
-        timeout: Duration | None = None,
+        self, key: Key | None = None, *, prefix: str | bytes | None = None, position: Position | None = None,
+        progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: Duration | None = None
     ) -> Watch:
         """Watches what the machine emits from now on: ``with machine.watch() as events``. All events
         are of the kind ``put``. The options are those of :meth:`Map.watch`.
         """
         return self._iterate(
-            timeout,
-            "watch",
-            key,
-            prefix=prefix,
-            position=position,
-            progress=progress,
-            buffer_bytes=buffer_bytes,
+            timeout, "watch", key, prefix=prefix, position=position, progress=progress,
+            buffer_bytes=buffer_bytes
         )
 
 
@@ -3989,14 +3439,8 @@ class Tree(Handle, Generic[V]):
     """
 
     def create(
-        self,
-        path: str,
-        value: V | None = None,
-        *,
-        recursive: bool = False,
-        session: bool = False,
-        sequential: bool = False,
-        timeout: Duration | None = None,
+        self, path: str, value: V | None = None, *, recursive: bool = False, session: bool = False,
+        sequential: bool = False, timeout: Duration | None = None
     ) -> str | None:
         """Creates a node and returns its path, or None if it exists.
 
@@ -4023,33 +3467,21 @@ class Tree(Handle, Generic[V]):
 
     @overload
     def get(
-        self: Tree[Never],
-        path: str,
-        default: Any = None,
-        *,
-        read: ReadLevel | None = None,
-        timeout: Duration | None = None,
+        self: Tree[Never], path: str, default: Any = None, *, read: ReadLevel | None = None,
+        timeout: Duration | None = None
     ) -> Any: ...
     @overload
     def get(
-        self,
-        path: str,
-        default: None = None,
-        *,
-        read: ReadLevel | None = None,
-        timeout: Duration | None = None,
+        self, path: str, default: None = None, *, read: ReadLevel | None = None,
+        timeout: Duration | None = None
     ) -> V | None: ...
     @overload
     def get(
         self, path: str, default: D, *, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> V | D: ...
     def get(
-        self,
-        path: str,
-        default: Any = None,
-        *,
-        read: ReadLevel | None = None,
-        timeout: Duration | None = None,
+        self, path: str, default: Any = None, *, read: ReadLevel | None = None,
+        timeout: Duration | None = None
     ) -> Any:
         """Returns the value of a node, or ``default`` if there is none. Raises Unreadable if the stored bytes
         are not a valid value.
@@ -4077,12 +3509,8 @@ class Tree(Handle, Generic[V]):
         return self._call(timeout, "set", path, value, revision=revision)
 
     def remove(
-        self,
-        path: str,
-        *,
-        recursive: bool = False,
-        revision: int | None = None,
-        timeout: Duration | None = None,
+        self, path: str, *, recursive: bool = False, revision: int | None = None,
+        timeout: Duration | None = None
     ) -> bool:
         """Removes a node, and returns whether it did. If ``revision`` is given, the node is removed only if
         its value still has that revision.
@@ -4119,15 +3547,9 @@ class Tree(Handle, Generic[V]):
         return self._call(timeout, "clear")
 
     def watch(
-        self,
-        path: str = "/",
-        *,
-        position: Position | None = None,
-        initial: bool = False,
-        previous: bool = False,
-        progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES,
-        timeout: Duration | None = None,
+        self, path: str = "/", *, position: Position | None = None, initial: bool = False,
+        previous: bool = False, progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
+        timeout: Duration | None = None
     ) -> Watch[V]:
         """Watches a node and all nodes below it; see :class:`Watch`. An event's key is the path of
         the changed node. Each removed node has an event of its own, except when the whole tree is cleared.
@@ -4136,14 +3558,8 @@ class Tree(Handle, Generic[V]):
         map's :meth:`~quorate.primitives.handles.watching.KeyedHandle.watch`.
         """
         return self._iterate(
-            timeout,
-            "watch",
-            path,
-            position=position,
-            initial=initial,
-            previous=previous,
-            progress=progress,
-            buffer_bytes=buffer_bytes,
+            timeout, "watch", path, position=position, initial=initial, previous=previous, progress=progress,
+            buffer_bytes=buffer_bytes
         )
 
 
@@ -4190,42 +3606,22 @@ class Kv(Handle, Generic[V]):
 
     @overload
     def get(
-        self: Kv[Never],
-        key: Key,
-        default: Any = None,
-        *,
-        revision: int | None = None,
-        read: ReadLevel | None = None,
-        timeout: Duration | None = None,
+        self: Kv[Never], key: Key, default: Any = None, *, revision: int | None = None,
+        read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Any: ...
     @overload
     def get(
-        self,
-        key: Key,
-        default: None = None,
-        *,
-        revision: int | None = None,
-        read: ReadLevel | None = None,
-        timeout: Duration | None = None,
+        self, key: Key, default: None = None, *, revision: int | None = None, read: ReadLevel | None = None,
+        timeout: Duration | None = None
     ) -> V | None: ...
     @overload
     def get(
-        self,
-        key: Key,
-        default: D,
-        *,
-        revision: int | None = None,
-        read: ReadLevel | None = None,
-        timeout: Duration | None = None,
+        self, key: Key, default: D, *, revision: int | None = None, read: ReadLevel | None = None,
+        timeout: Duration | None = None
     ) -> V | D: ...
     def get(
-        self,
-        key: Key,
-        default: Any = None,
-        *,
-        revision: int | None = None,
-        read: ReadLevel | None = None,
-        timeout: Duration | None = None,
+        self, key: Key, default: Any = None, *, revision: int | None = None, read: ReadLevel | None = None,
+        timeout: Duration | None = None
     ) -> Any:
         """Returns the value of ``key``, or ``default`` if there is no entry. With ``revision``, returns the
         value as it was at that revision. Raises Unreadable if the stored bytes are not a valid value.
@@ -4233,12 +3629,8 @@ class Kv(Handle, Generic[V]):
         return self._call(timeout, "get", key, default, revision=revision, read=read)
 
     def entry(
-        self,
-        key: Key,
-        *,
-        revision: int | None = None,
-        read: ReadLevel | None = None,
-        timeout: Duration | None = None,
+        self, key: Key, *, revision: int | None = None, read: ReadLevel | None = None,
+        timeout: Duration | None = None
     ) -> KvEntry[V] | None:
         """Returns the entry of ``key`` with its revisions and its lease, or None. With ``revision``, returns
         the entry as it was at that revision.
@@ -4246,12 +3638,8 @@ class Kv(Handle, Generic[V]):
         return self._call(timeout, "entry", key, revision=revision, read=read)
 
     def contains(
-        self,
-        key: Key,
-        *,
-        revision: int | None = None,
-        read: ReadLevel | None = None,
-        timeout: Duration | None = None,
+        self, key: Key, *, revision: int | None = None, read: ReadLevel | None = None,
+        timeout: Duration | None = None
     ) -> bool:
         """Returns whether ``key`` has an entry, or had one at ``revision``."""
         return self._call(timeout, "contains", key, revision=revision, read=read)
@@ -4272,13 +3660,8 @@ class Kv(Handle, Generic[V]):
         return self._call(timeout, "put_if_absent", key, value, lease=lease)
 
     def replace(
-        self,
-        key: Key,
-        value: V,
-        *,
-        revision: int,
-        lease: LeaseLike | int | None = None,
-        timeout: Duration | None = None,
+        self, key: Key, value: V, *, revision: int, lease: LeaseLike | int | None = None,
+        timeout: Duration | None = None
     ) -> bool:
         """Sets the entry if it still has ``revision``. Returns whether it did.
 
@@ -4295,12 +3678,8 @@ class Kv(Handle, Generic[V]):
         return self._call(timeout, "remove", key, revision=revision)
 
     def transact(
-        self,
-        checks: Iterable[Check],
-        then: Iterable[AnyStep],
-        otherwise: Iterable[AnyStep] = (),
-        *,
-        timeout: Duration | None = None,
+        self, checks: Iterable[Check], then: Iterable[AnyStep], otherwise: Iterable[AnyStep] = (), *,
+        timeout: Duration | None = None
     ) -> TransactionResult:
         """Atomically runs the steps of ``then`` if all ``checks`` hold, and the steps of ``otherwise`` if
         they do not. Without checks it runs ``then``.
@@ -4314,23 +3693,14 @@ class Kv(Handle, Generic[V]):
             kv.transact([Check("mode", revision=seen)], [Put("mode", "blue"), Put("by", "ann")])
         """
         return self._call(
-            timeout,
-            "transact",
-            self._copy_iterable(checks),
-            self._copy_iterable(then),
-            self._copy_iterable(otherwise),
+            timeout, "transact", self._copy_iterable(checks), self._copy_iterable(then),
+            self._copy_iterable(otherwise)
         )
 
     def range(
-        self,
-        start: Key | None = None,
-        end: Key | None = None,
-        *,
-        revision: int | None = None,
-        limit: int | None = None,
-        reverse: bool = False,
-        read: ReadLevel | None = None,
-        timeout: Duration | None = None,
+        self, start: Key | None = None, end: Key | None = None, *, revision: int | None = None,
+        limit: int | None = None, reverse: bool = False, read: ReadLevel | None = None,
+        timeout: Duration | None = None
     ) -> Items[tuple[Key, V]]:
         """Iterates over keys and values from ``start`` to before ``end``, in order, with ``for``. A bound of
         None is open. ``limit`` is the maximum number of entries to return. ``reverse`` begins with the
@@ -4345,14 +3715,8 @@ class Kv(Handle, Generic[V]):
         )
 
     def prefix(
-        self,
-        prefix: str | bytes,
-        *,
-        revision: int | None = None,
-        limit: int | None = None,
-        reverse: bool = False,
-        read: ReadLevel | None = None,
-        timeout: Duration | None = None,
+        self, prefix: str | bytes, *, revision: int | None = None, limit: int | None = None,
+        reverse: bool = False, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[tuple[Key, V]]:
         """Iterates over the entries whose keys begin with ``prefix`` and have the same type as ``prefix``,
         like :meth:`range`.
@@ -4362,31 +3726,17 @@ class Kv(Handle, Generic[V]):
         )
 
     def pages(
-        self,
-        start: Key | None = None,
-        end: Key | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        revision: int | None = None,
-        limit: int | None = None,
-        reverse: bool = False,
-        read: ReadLevel | None = None,
-        timeout: Duration | None = None,
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        revision: int | None = None, limit: int | None = None, reverse: bool = False,
+        read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[Page[tuple[Key, KvEntry[V]]]]:
         """Iterates over the pages of a range, or of a prefix. Each page has up to 1,000 pairs of key and
         entry, and up to 256 KiB. All pages show the same revision, ``page.position.revision(0)``. An empty
         range has one page.
         """
         return self._iterate(
-            timeout,
-            "pages",
-            start,
-            end,
-            prefix=prefix,
-            revision=revision,
-            limit=limit,
-            reverse=reverse,
-            read=read,
+            timeout, "pages", start, end, prefix=prefix, revision=revision, limit=limit, reverse=reverse,
+            read=read
         )
 
     def items(
@@ -4402,14 +3752,8 @@ class Kv(Handle, Generic[V]):
         return self._iterate(timeout, "keys", revision=revision, read=read)
 
     def size(
-        self,
-        start: Key | None = None,
-        end: Key | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        revision: int | None = None,
-        read: ReadLevel | None = None,
-        timeout: Duration | None = None,
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        revision: int | None = None, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> int:
         """Counts the entries: all of them, those in a range, or those with a prefix. With ``revision``,
         counts them as they were at that revision.
@@ -4417,12 +3761,8 @@ class Kv(Handle, Generic[V]):
         return self._call(timeout, "size", start, end, prefix=prefix, revision=revision, read=read)
 
     def remove_range(
-        self,
-        start: Key | None = None,
-        end: Key | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        timeout: Duration | None = None,
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        timeout: Duration | None = None
     ) -> bool:
         """Removes the entries from ``start`` to before ``end``, or those with a prefix, atomically, however
         many there are. Returns whether there were any. Raises ValueError without an argument: see
@@ -4479,17 +3819,9 @@ class Kv(Handle, Generic[V]):
         return self._call(timeout, "history", read=read)
 
     def watch(
-        self,
-        key: Key | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        revision: int | None = None,
-        position: Position | None = None,
-        initial: bool = False,
-        previous: bool = False,
-        progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES,
-        timeout: Duration | None = None,
+        self, key: Key | None = None, *, prefix: str | bytes | None = None, revision: int | None = None,
+        position: Position | None = None, initial: bool = False, previous: bool = False,
+        progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: Duration | None = None
     ) -> Watch[V]:
         """Watches the changes from now on; see :class:`Watch`.
 
@@ -4504,16 +3836,8 @@ class Kv(Handle, Generic[V]):
         keys.
         """
         return self._iterate(
-            timeout,
-            "watch",
-            key,
-            prefix=prefix,
-            revision=revision,
-            position=position,
-            initial=initial,
-            previous=previous,
-            progress=progress,
-            buffer_bytes=buffer_bytes,
+            timeout, "watch", key, prefix=prefix, revision=revision, position=position, initial=initial,
+            previous=previous, progress=progress, buffer_bytes=buffer_bytes
         )
 
 
@@ -4528,6 +3852,10 @@ class Etcd(Handle):
     Every earlier revision can be read until :meth:`compact`. Reading a compacted revision raises
     ``Compacted``. The revisions skip far ahead after a restore from a backup, and after the key space is
     deleted and created again.
+
+    If you delete the key space, the watches of etcd's clients end with the "compacted" error, and their
+    waiting calls fail with ``session is expired``. The etcd API then reports revision 1 until the next write,
+    which gets a higher revision than any before the deletion.
 
     Programs that need no compatibility with etcd are better served by :class:`Kv`. Every call waits
     for the cluster and raises ``QuorateError`` if that fails. While the session lives, a write takes effect
@@ -4553,13 +3881,8 @@ class Etcd(Handle):
     """
 
     def get(
-        self,
-        key: str | bytes,
-        default: bytes | None = None,
-        *,
-        revision: int | None = None,
-        read: ReadLevel | None = None,
-        timeout: Duration | None = None,
+        self, key: str | bytes, default: bytes | None = None, *, revision: int | None = None,
+        read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> bytes | None:
         """Returns the value of ``key``, or ``default`` if there is no entry. With ``revision``, returns the
         value as it was at that revision.
@@ -4567,12 +3890,8 @@ class Etcd(Handle):
         return self._call(timeout, "get", key, default, revision=revision, read=read)
 
     def entry(
-        self,
-        key: str | bytes,
-        *,
-        revision: int | None = None,
-        read: ReadLevel | None = None,
-        timeout: Duration | None = None,
+        self, key: str | bytes, *, revision: int | None = None, read: ReadLevel | None = None,
+        timeout: Duration | None = None
     ) -> EtcdEntry | None:
         """Returns the entry of ``key`` with its revisions and its lease, or None. With ``revision``, returns
         the entry as it was at that revision.
@@ -4594,13 +3913,8 @@ class Etcd(Handle):
         return self._call(timeout, "put_if_absent", key, value, lease=lease)
 
     def replace(
-        self,
-        key: str | bytes,
-        value: str | bytes,
-        *,
-        revision: int,
-        lease: int = 0,
-        timeout: Duration | None = None,
+        self, key: str | bytes, value: str | bytes, *, revision: int, lease: int = 0,
+        timeout: Duration | None = None
     ) -> bool:
         """Sets the entry only if it was last changed at ``revision``. With ``revision=0``, sets it only if
         it does not exist. Returns whether the entry was set. The entry keeps its lease, unless ``lease``
@@ -4617,12 +3931,8 @@ class Etcd(Handle):
         return self._call(timeout, "remove", key, revision=revision)
 
     def transact(
-        self,
-        checks: Iterable[EtcdCheck],
-        then: Iterable[Any],
-        otherwise: Iterable[Any] = (),
-        *,
-        timeout: Duration | None = None,
+        self, checks: Iterable[EtcdCheck], then: Iterable[Any], otherwise: Iterable[Any] = (), *,
+        timeout: Duration | None = None
     ) -> EtcdResult:
         """Atomically runs the steps of ``then`` if all ``checks`` hold, and the steps of ``otherwise`` if
         they do not.
@@ -4633,24 +3943,14 @@ class Etcd(Handle):
         CommandRefused with etcd's own text, and TooLarge for a request of more than 1.5 MiB.
         """
         return self._call(
-            timeout,
-            "transact",
-            self._copy_iterable(checks),
-            self._copy_iterable(then),
-            self._copy_iterable(otherwise),
+            timeout, "transact", self._copy_iterable(checks), self._copy_iterable(then),
+            self._copy_iterable(otherwise)
         )
 
     def range(
-        self,
-        start: str | bytes | None = None,
-        end: str | bytes | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        revision: int | None = None,
-        limit: int | None = None,
-        reverse: bool = False,
-        read: ReadLevel | None = None,
-        timeout: Duration | None = None,
+        self, start: str | bytes | None = None, end: str | bytes | None = None, *,
+        prefix: str | bytes | None = None, revision: int | None = None, limit: int | None = None,
+        reverse: bool = False, read: ReadLevel | None = None, timeout: Duration | None = None
     ) -> Items[EtcdEntry]:
         """Iterates over the entries from ``start`` to before ``end``, or over those whose keys begin with
         ``prefix``, in order, with ``for``. A bound of None is open. ``limit`` is the maximum number of
@@ -4661,26 +3961,14 @@ class Etcd(Handle):
         iteration can continue for five seconds, and then raises Compacted.
         """
         return self._iterate(
-            timeout,
-            "range",
-            start,
-            end,
-            prefix=prefix,
-            revision=revision,
-            limit=limit,
-            reverse=reverse,
-            read=read,
+            timeout, "range", start, end, prefix=prefix, revision=revision, limit=limit, reverse=reverse,
+            read=read
         )
 
     def size(
-        self,
-        start: str | bytes | None = None,
-        end: str | bytes | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        revision: int | None = None,
-        read: ReadLevel | None = None,
-        timeout: Duration | None = None,
+        self, start: str | bytes | None = None, end: str | bytes | None = None, *,
+        prefix: str | bytes | None = None, revision: int | None = None, read: ReadLevel | None = None,
+        timeout: Duration | None = None
     ) -> int:
         """Counts the entries: all of them, those in a range, or those with a prefix. With ``revision``,
         counts them as they were at that revision.
@@ -4688,12 +3976,8 @@ class Etcd(Handle):
         return self._call(timeout, "size", start, end, prefix=prefix, revision=revision, read=read)
 
     def remove_range(
-        self,
-        start: str | bytes | None = None,
-        end: str | bytes | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        timeout: Duration | None = None,
+        self, start: str | bytes | None = None, end: str | bytes | None = None, *,
+        prefix: str | bytes | None = None, timeout: Duration | None = None
     ) -> int:
         """Removes the entries from ``start`` to before ``end``, or those with a prefix, atomically.
         Returns how many there were. Raises ValueError if the arguments are missing or empty; use
@@ -4752,16 +4036,9 @@ class Etcd(Handle):
         return self._call(timeout, "history", read=read)
 
     def watch(
-        self,
-        key: str | bytes | None = None,
-        *,
-        prefix: str | bytes | None = None,
-        revision: int | None = None,
-        previous: bool = False,
-        progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES,
-        position: Position | None = None,
-        timeout: Duration | None = None,
+        self, key: str | bytes | None = None, *, prefix: str | bytes | None = None,
+        revision: int | None = None, previous: bool = False, progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES, position: Position | None = None, timeout: Duration | None = None
     ) -> Watch:
         """Watches the changes from now on; see :class:`Watch`.
 
@@ -4774,15 +4051,8 @@ class Etcd(Handle):
         of a lease also counts as a removal.
         """
         return self._iterate(
-            timeout,
-            "watch",
-            key,
-            prefix=prefix,
-            revision=revision,
-            previous=previous,
-            progress=progress,
-            buffer_bytes=buffer_bytes,
-            position=position,
+            timeout, "watch", key, prefix=prefix, revision=revision, previous=previous, progress=progress,
+            buffer_bytes=buffer_bytes, position=position
         )
 
 
@@ -4971,7 +4241,7 @@ class Task(Held, Generic[V]):
 
     An error that looks like a shutdown uses no attempt, so its task can stop one worker after another.
     Such errors are ``sys.exit(0)`` and your own subclasses of ``BaseException``. Catch these errors
-    inside the block.
+    inside the block. ``sys.exit`` with an error code fails the attempt, like any other error.
 
     If a timeout cancels a transaction with the step ``task.complete``, :attr:`lost` can be true although the
     transaction took effect. Read what it wrote to find out.
@@ -4984,7 +4254,9 @@ class Task(Held, Generic[V]):
 
     @property
     def attempt(self) -> int:
-        """The number of this attempt, starting at 1."""
+        """The number of this attempt, starting at 1. Attempts whose worker was lost count too, so it can
+                exceed the queue's ``attempts``.
+        """
         return self._resolve().attempt
 
     @property
@@ -5022,7 +4294,7 @@ class Task(Held, Generic[V]):
     @property
     def value(self) -> V:
         """The value that was submitted; a ``quorate.Unreadable`` if another client sent bytes that are not a
-        valid value.
+                valid value.
         """
         return self._resolve().value
 
@@ -5050,11 +4322,8 @@ class Task(Held, Generic[V]):
         return self._call(timeout, "release", delay=delay)
 
     def fail(
-        self,
-        retry_in: Duration | None = DEFAULT_FAIL_PAUSE,
-        *,
-        error: str = "",
-        timeout: Duration | None = None,
+        self, retry_in: Duration | None = DEFAULT_FAIL_PAUSE, *, error: str = "",
+        timeout: Duration | None = None
     ) -> bool:
         """Ends this attempt. The task is tried again after ``retry_in`` seconds. The task becomes a dead
         letter if ``retry_in`` is None, or if it has no attempts left. Returns False if the worker does not
@@ -5162,11 +4431,8 @@ class Membership(Serving, Held, Generic[V, M, R]):
         return self._call(timeout, "acknowledge", message, reply)
 
     def serve(
-        self,
-        handler: Callable[[Message[M]], R | None],
-        *,
-        until: Callable[[], object] | None = None,
-        timeout: Duration | None = None,
+        self, handler: Callable[[Message[M]], R | None], *, until: Callable[[], object] | None = None,
+        timeout: Duration | None = None
     ) -> None:
         """Runs ``handler(message)`` for each message, one at a time and in order. The value that it returns
         is the reply. With many senders, this is several times as fast as a loop over :meth:`messages`.
@@ -5224,11 +4490,8 @@ class Registration(Serving, Remote, Generic[V, M, R]):
         return self._call(timeout, "acknowledge", message, reply)
 
     def serve(
-        self,
-        handler: Callable[[Message[M]], R | None],
-        *,
-        until: Callable[[], object] | None = None,
-        timeout: Duration | None = None,
+        self, handler: Callable[[Message[M]], R | None], *, until: Callable[[], object] | None = None,
+        timeout: Duration | None = None
     ) -> None:
         """Like :meth:`Membership.serve`, but continues after a lost session, until the block ends."""
         return self._serve(timeout, "serve", handler, until=until)

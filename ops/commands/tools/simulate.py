@@ -1,6 +1,6 @@
 """``quorate simulate``: whole clusters under a simulated clock, network and disk.
 
-[Testing](docs/develop/testing.md#faults) lists the faults, and says where the workloads are.
+[Testing](docs/develop/testing.md#faults) says where the faults and the workloads are described.
 
 ```console
 $ quorate simulate --seed 5 --workloads counter --faults crash --fault-ms 2000 --record run.json | tail -n 1

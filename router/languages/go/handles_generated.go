@@ -2466,8 +2466,9 @@ func (h List[V]) Position(ctx context.Context) (Position, bool, error) {
 //
 // An attempt does not count as failed if its worker is stopped, killed or partitioned. But a task may crash
 // its workers: if WithAttempts is given, a task that has lost 10 workers is a dead letter, too, and its
-// Reason says so. So that it takes no other task with it, a worker gets only a few tasks at a time that have
-// lost several workers, and after five losses only one.
+// Reason says so. Workers that are lost within half a session timeout count as one. A task that has lost two
+// workers runs apart from other such tasks, so that it does not take them with it. A worker gets at most 64
+// of them at once, then 16 and 4 after further losses, and only one from the fifth loss on.
 //
 // A task can be any value that a map accepts. Every call waits for the cluster and fails with QuorateError if
 // that fails. Read sets the consistency level of a read; the default is the handle's.
@@ -2555,7 +2556,10 @@ func (h WorkQueueSteps[V]) Take(options ...Option) *Step[*Task[V]] {
 //
 // After WithTimeLimit seconds another worker gets the task, even if this one is alive, unless the task is
 // finished or Extend was called. Use WithTimeLimit for work that may hang. retry_max sets that maximum, and
-// lets a given WithRetryIn double too. Such growing pauses are shortened by up to a quarter at random.
+// lets a given WithRetryIn double too. Such growing pauses are shortened by up to a quarter at random, so
+// that tasks that failed together do not return together. Lost workers do not lengthen a pause. Lower
+// priorities run only during pauses, so set WithAttempts if WithRetryIn is short. With retry_in=0, a task
+// keeps its place even after its third attempt.
 //
 // Fails with [ErrSessionLost] if the lease is lost while waiting, and [ErrOverloaded] if too many workers
 // wait. A cancelled call leaves the queue as it was. Cancelling may take up to a second.
@@ -7788,6 +7792,10 @@ func (h KVLease[K]) Keys(ctx context.Context, options ...Option) iter.Seq2[K, er
 // Every earlier revision can be read until Compact. Reading a compacted revision fails with [ErrCompacted].
 // The revisions skip far ahead after a restore from a backup, and after the key space is deleted and created
 // again.
+//
+// If you delete the key space, the watches of etcd's clients end with the "compacted" error, and their
+// waiting calls fail with session is expired. The etcd API then reports revision 1 until the next write,
+// which gets a higher revision than any before the deletion.
 //
 // Programs that need no compatibility with etcd are better served by KV. Every call waits for the cluster and
 // fails with QuorateError if that fails. While the session lives, a write takes effect exactly once. Read

@@ -780,7 +780,8 @@ func getListEvent[V any](m field, it *ListEvent[V]) {
 // needed.
 //
 // An error that looks like a shutdown uses no attempt, so its task can stop one worker after another. Such
-// errors are sys.exit(0) and your own subclasses of BaseException.
+// errors are sys.exit(0) and your own subclasses of BaseException. sys.exit with an error code fails the
+// attempt, like any other error.
 //
 // If a timeout cancels a transaction with the step task.Complete, lost can be true although the transaction
 // took effect. Read what it wrote to find out.
@@ -794,7 +795,8 @@ type Task[V any] struct {
 	// The task's number, which Submit returned.
 	ID int64
 
-	// The number of this attempt, starting at 1.
+	// The number of this attempt, starting at 1. Attempts whose worker was lost count too, so it can exceed the
+	// queue's WithAttempts.
 	Attempt int64
 
 	// How many earlier attempts have failed or timed out. Attempts whose worker was lost do not count.

@@ -18,6 +18,10 @@ import java.util.concurrent.CompletableFuture;
  * fails with <code>CompactedException</code>. The revisions skip far ahead after a restore from a
  * backup, and after the key space is deleted and created again.
  *
+ * <p>If you delete the key space, the watches of etcd's clients end with the "compacted" error, and
+ * their waiting calls fail with <code>session is expired</code>. The etcd API then reports revision 1
+ * until the next write, which gets a higher revision than any before the deletion.
+ *
  * <p>Programs that need no compatibility with etcd are better served by <code>DistributedKv</code>.
  * Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While the
  * session lives, a write takes effect exactly once. <code>read</code> sets the consistency level of a

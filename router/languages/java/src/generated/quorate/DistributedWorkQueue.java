@@ -36,8 +36,10 @@ import java.util.function.Consumer;
  *
  * <p>An attempt does not count as failed if its worker is stopped, killed or partitioned. But a task
  * may crash its workers: if <code>attempts</code> is given, a task that has lost 10 workers is a dead
- * letter, too, and its <code>reason</code> says so. So that it takes no other task with it, a worker
- * gets only a few tasks at a time that have lost several workers, and after five losses only one.
+ * letter, too, and its <code>reason</code> says so. Workers that are lost within half a session
+ * timeout count as one. A task that has lost two workers runs apart from other such tasks, so that it
+ * does not take them with it. A worker gets at most 64 of them at once, then 16 and 4 after further
+ * losses, and only one from the fifth loss on.
  *
  * <p>A task can be any value that a map accepts. Every call waits for the cluster and fails with
  * <code>QuorateError</code> if that fails. <code>read</code> sets the consistency level of a read;
@@ -99,7 +101,10 @@ public final class DistributedWorkQueue<V> {
      * <p>After <code>limit</code> seconds another worker gets the task, even if this one is alive, unless
      * the task is finished or <code>extend</code> was called. Use <code>limit</code> for work that may
      * hang. <code>retryMax</code> sets that maximum, and lets a given <code>retryIn</code> double too.
-     * Such growing pauses are shortened by up to a quarter at random.
+     * Such growing pauses are shortened by up to a quarter at random, so that tasks that failed together
+     * do not return together. Lost workers do not lengthen a pause. Lower priorities run only during
+     * pauses, so set <code>attempts</code> if <code>retryIn</code> is short. With <code>retryIn=0</code>,
+     * a task keeps its place even after its third attempt.
      *
      * <p>Throws SessionLostException if the lease is lost while waiting, and OverloadedException if too
      * many workers wait. A cancelled call leaves the queue as it was. Cancelling may take up to a second.
@@ -483,7 +488,10 @@ public final class DistributedWorkQueue<V> {
          * <p>After <code>limit</code> seconds another worker gets the task, even if this one is alive, unless
          * the task is finished or <code>extend</code> was called. Use <code>limit</code> for work that may
          * hang. <code>retryMax</code> sets that maximum, and lets a given <code>retryIn</code> double too.
-         * Such growing pauses are shortened by up to a quarter at random.
+         * Such growing pauses are shortened by up to a quarter at random, so that tasks that failed together
+         * do not return together. Lost workers do not lengthen a pause. Lower priorities run only during
+         * pauses, so set <code>attempts</code> if <code>retryIn</code> is short. With <code>retryIn=0</code>,
+         * a task keeps its place even after its third attempt.
          *
          * <p>Throws SessionLostException if the lease is lost while waiting, and OverloadedException if too
          * many workers wait. A cancelled call leaves the queue as it was. Cancelling may take up to a second.
@@ -805,7 +813,10 @@ public final class DistributedWorkQueue<V> {
          * <p>After <code>limit</code> seconds another worker gets the task, even if this one is alive, unless
          * the task is finished or <code>extend</code> was called. Use <code>limit</code> for work that may
          * hang. <code>retryMax</code> sets that maximum, and lets a given <code>retryIn</code> double too.
-         * Such growing pauses are shortened by up to a quarter at random.
+         * Such growing pauses are shortened by up to a quarter at random, so that tasks that failed together
+         * do not return together. Lost workers do not lengthen a pause. Lower priorities run only during
+         * pauses, so set <code>attempts</code> if <code>retryIn</code> is short. With <code>retryIn=0</code>,
+         * a task keeps its place even after its third attempt.
          *
          * <p>Throws SessionLostException if the lease is lost while waiting, and OverloadedException if too
          * many workers wait. A cancelled call leaves the queue as it was. Cancelling may take up to a second.

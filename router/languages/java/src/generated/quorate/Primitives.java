@@ -533,8 +533,10 @@ public class Primitives {
      *
      * <p>An attempt does not count as failed if its worker is stopped, killed or partitioned. But a task
      * may crash its workers: if <code>attempts</code> is given, a task that has lost 10 workers is a dead
-     * letter, too, and its <code>reason</code> says so. So that it takes no other task with it, a worker
-     * gets only a few tasks at a time that have lost several workers, and after five losses only one.
+     * letter, too, and its <code>reason</code> says so. Workers that are lost within half a session
+     * timeout count as one. A task that has lost two workers runs apart from other such tasks, so that it
+     * does not take them with it. A worker gets at most 64 of them at once, then 16 and 4 after further
+     * losses, and only one from the fifth loss on.
      *
      * <p>A task can be any value that a map accepts. Every call waits for the cluster and fails with
      * <code>QuorateError</code> if that fails. <code>read</code> sets the consistency level of a read;
@@ -581,8 +583,10 @@ public class Primitives {
      *
      * <p>An attempt does not count as failed if its worker is stopped, killed or partitioned. But a task
      * may crash its workers: if <code>attempts</code> is given, a task that has lost 10 workers is a dead
-     * letter, too, and its <code>reason</code> says so. So that it takes no other task with it, a worker
-     * gets only a few tasks at a time that have lost several workers, and after five losses only one.
+     * letter, too, and its <code>reason</code> says so. Workers that are lost within half a session
+     * timeout count as one. A task that has lost two workers runs apart from other such tasks, so that it
+     * does not take them with it. A worker gets at most 64 of them at once, then 16 and 4 after further
+     * losses, and only one from the fifth loss on.
      *
      * <p>A task can be any value that a map accepts. Every call waits for the cluster and fails with
      * <code>QuorateError</code> if that fails. <code>read</code> sets the consistency level of a read;
@@ -1272,6 +1276,10 @@ public class Primitives {
      * <p>Every earlier revision can be read until <code>compact</code>. Reading a compacted revision
      * fails with <code>CompactedException</code>. The revisions skip far ahead after a restore from a
      * backup, and after the key space is deleted and created again.
+     *
+     * <p>If you delete the key space, the watches of etcd's clients end with the "compacted" error, and
+     * their waiting calls fail with <code>session is expired</code>. The etcd API then reports revision 1
+     * until the next write, which gets a higher revision than any before the deletion.
      *
      * <p>Programs that need no compatibility with etcd are better served by <code>DistributedKv</code>.
      * Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While the

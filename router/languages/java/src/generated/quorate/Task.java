@@ -15,7 +15,8 @@ import java.util.concurrent.CompletableFuture;
  *
  * <p>An error that looks like a shutdown uses no attempt, so its task can stop one worker after
  * another. Such errors are <code>sys.exit(0)</code> and your own subclasses of
- * <code>BaseException</code>.
+ * <code>BaseException</code>. <code>sys.exit</code> with an error code fails the attempt, like any
+ * other error.
  *
  * <p>If a timeout cancels a transaction with the step <code>task.complete</code>, <code>lost</code>
  * can be true although the transaction took effect. Read what it wrote to find out.
@@ -46,7 +47,8 @@ public final class Task<V> extends Held {
     }
 
     /**
-     * The number of this attempt, starting at 1.
+     * The number of this attempt, starting at 1. Attempts whose worker was lost count too, so it can
+     * exceed the queue's <code>attempts</code>.
      */
     public long attempt() {
         return fields.decode(in -> in.one(5, Codec.INT));
