@@ -93,6 +93,10 @@ class Window:
         """Counts ``size`` bytes that are being sent. Returns whether a MARK frame should follow them."""
         self._unacked_bytes += size
         self.unmarked_bytes += size
+        # A large window may shrink to the minimum before a quarter of it is sent. Bytes that arrived long ago
+        # would then fill it, for lack of a MARK.
+        if not self._marks and 2 * self.unmarked_bytes >= WINDOW_BYTES_MIN:
+            return True
         return self.unmarked_bytes * _MARKS_PER_WINDOW >= self._size
 
     def record_mark(self) -> None:

@@ -219,3 +219,24 @@ def test_pieces_that_are_malformed_or_never_end_are_refused() -> None:
             pieces.add(PIECE_HEADER.pack(lane, False) + LARGE)
         with pytest.raises(ProtocolError, match="too large"):
             pieces.add(PIECE_HEADER.pack(lanes[-1], False) + LARGE)
+
+
+@pytest.mark.parametrize("trickled_bytes", [10_000, 30_000, 100_000])
+def test_bytes_that_arrived_long_ago_do_not_fill_a_window_that_shrinks(trickled_bytes: int) -> None:
+    now_s = 0.0
+    window = Window(lambda: now_s)
+
+    def send(size: int) -> None:
+        nonlocal now_s
+        if window.sent(size):
+            window.record_mark()
+            now_s += 0.001
+            window.on_receipt(0)
+
+    for _ in range(20):
+        send(window.step)
+    for _ in range(trickled_bytes // 1000):
+        send(1000)
+    now_s += 1
+    window.shrink_to_recent_rate()
+    assert window.room >= WINDOW_BYTES_MIN // 2
