@@ -53,6 +53,14 @@ async def _write_work_queue(client: quorate.Client, holder: quorate.Client) -> N
     await jobs.pause()
 
 
+async def _wait_until_unassigned(jobs: quorate.WorkQueue) -> None:
+    with trio.fail_after(GUARD_S):
+        while True:
+            if not (await jobs.stats()).assigned:
+                break
+            await trio.sleep(0.1)
+
+
 async def _lose_workers(client: quorate.Client, url: str) -> None:
     """Leaves two tasks that run apart, of which a session of an hour will hold one."""
     jobs = client.work_queue("apart")
@@ -62,11 +70,7 @@ async def _lose_workers(client: quorate.Client, url: str) -> None:
             for task in await worker.work_queue("apart").take_many(2):
                 task.abandon()
             await trio.sleep(1)  # Losses within half a session timeout count as one.
-        with trio.fail_after(GUARD_S):
-            while True:
-                if not (await jobs.stats()).assigned:
-                    break
-                await trio.sleep(0.1)
+        await _wait_until_unassigned(jobs)
 
 
 async def _check_work_queues(client: quorate.Client) -> None:
@@ -89,8 +93,7 @@ async def _write_calls(client: quorate.Client, holder: quorate.Client) -> None:
     late = client.work_queue("late", attempts=1)
     await late.submit("task")
     await late.take(limit=0.05)
-    while not (await late.stats()).dead:  # noqa: ASYNC110
-        await trio.sleep(0.05)
+    await _wait_until_unassigned(late)
     await client.machine("door", kind="Door").call("enter", {"name": "first"}, visits=2)
     # Of these pairs, some share a group. All keys together do not.
     accounts = client.map("accounts")

@@ -84,12 +84,13 @@ def test_no_compiled_state_machine_keeps_a_generator_expression() -> None:
     keeping = {
         path
         for path in _modules()
+        if path.startswith("quorate/primitives/")
         if path.endswith("/machine.py") or "/machine_" in path or "/replicated/" in path
         for node in ast.walk(ast.parse((ROOT / path).read_text(encoding="utf-8")))
         if isinstance(node, ast.Return)
         or (isinstance(node, ast.Assign) and isinstance(node.targets[0], ast.Name))
         or (isinstance(node, ast.Call) and ast.unparse(node.func).startswith(("encode_", "islice")))
         for child in ast.iter_child_nodes(node)
-        if isinstance(child, ast.GeneratorExp) and path.startswith("quorate/primitives/")
+        if isinstance(child, ast.GeneratorExp)
     }
     assert keeping == set()

@@ -128,6 +128,7 @@ class TaskScan(PartitionScan[TaskInfo[V]]):
         *,
         dead: bool,
         after: bytes = b"",
+        most: int | None = None,
     ) -> None:
         self._ops: Final = (
             (QueryOp.DEAD_PAGE, QueryOp.DETAILED_DEAD_PAGE) if dead else (QueryOp.PAGE, QueryOp.DETAILED_PAGE)
@@ -140,7 +141,9 @@ class TaskScan(PartitionScan[TaskInfo[V]]):
         self._page: list[tuple[bytes, bytes]] = []
         """The rows of a page whose errors are not fetched yet. They are kept here so that a cancelled fetch
         does not lose them."""
-        super().__init__(port, ref, self._ops[0], self._decode, values=True, read=read, after=after)
+        super().__init__(
+            port, ref, self._ops[0], self._decode, values=True, read=read, after=after, most=most
+        )
 
     def _decode(self, id: bytes, row: bytes) -> TaskInfo[V]:
         return decode_task_info(

@@ -18,15 +18,11 @@ DEAD_LETTERS_MAX: Final = 100
 async def list_newest(queue: WorkQueue[Any]) -> list[TaskInfo[Any]]:
     """Returns the dead letters with the highest ids, the highest first."""
     after = U64.pack(await _find_start(queue))
+    most = 2 * DEAD_LETTERS_MAX  # Tasks may die as fast as this reads them.
     scan: TaskScan[Any] = TaskScan(
-        queue._port, queue._ref, queue._codec, LINEARIZABLE, dead=True, after=after
+        queue._port, queue._ref, queue._codec, LINEARIZABLE, dead=True, after=after, most=most
     )
-    tasks = []
-    async for task in scan:
-        tasks.append(task)
-        if len(tasks) == 2 * DEAD_LETTERS_MAX:  # Tasks may die as fast as this reads them.
-            break
-    return tasks[::-1][:DEAD_LETTERS_MAX]
+    return [task async for task in scan][::-1][:DEAD_LETTERS_MAX]
 
 
 async def _find_start(queue: WorkQueue[Any]) -> int:
