@@ -51,7 +51,7 @@ def reap(flags: int = 0) -> dict[int, int]:
 
 def find_descendants(session: int, known_pids: set[int], *, is_own_session: bool) -> set[int]:
     """Returns the pids of this process's running descendants in ``session``. Daemons are not among them: they
-    have their own session.
+    have their own session. Call ``reap`` first.
 
     Only Linux lets a process adopt orphans. On other systems, all processes of the session count if
     ``is_own_session`` says that it was created for the command. Otherwise the search starts from
@@ -135,7 +135,10 @@ def _descendants_from_proc(session: int) -> set[int]:
     return {
         pid
         for pid, process in processes.items()
-        if process is not None and process.runs and process.session == session and is_descendant(process)
+        if process is not None and process.session == session and is_descendant(process)
+        # A child counts until it is reaped. It may have forked during this search, or still have threads,
+        # and `kill -0` in the next holder's command would find it.
+        if process.runs or process.parent == os.getpid()
     }
 
 
