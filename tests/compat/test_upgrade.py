@@ -118,12 +118,14 @@ def test_a_new_replica_waits_for_a_snapshot_instead_of_applying_entries_from_1_2
 ) -> None:
     with a_cluster(tmp_path, groups=2) as cluster:
         begin_on_1_2_and_raise_on_1_3(cluster, release_1_2, last_release, "--replicas", "1")
-        change(cluster, "n3", CODE)
+        # Two nodes with 1.3 would send each other old entries, and one could stop before it applies them.
+        upgraded = ("n2", "n3")
+        for name in upgraded:
+            change(cluster, name, CODE)
         done = quorate("cluster", "replicas", "3", "--background", url=cluster.url())
         assert done.returncode == 0, done.stderr
-        wait_until(lambda: "only release 1.3 can apply" in cluster.nodes["n3"].said())
-        for name in ("n1", "n2"):
-            change(cluster, name, CODE)
+        wait_until(lambda: any("only release 1.3 can" in cluster.nodes[name].said() for name in upgraded))
+        change(cluster, "n1", CODE)
         wait_for_replicas(cluster)
         assert count_equal_replicas(cluster) == 9
         use_every_handle("read", cluster.url("n3"), CODE)
