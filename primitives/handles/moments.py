@@ -17,16 +17,12 @@ from typing import Any, Final, NamedTuple
 
 from quorate.primitives.errors import Code, Deleted, OutcomeUnknown, SessionLost, TooLarge, UpgradeNeeded
 from quorate.primitives.handles.handle import LINEARIZABLE, Handle, ReadLevel, check_read
-from quorate.primitives.handles.many import count_fitting_keys, fetch_many, fetch_previous_values
+from quorate.primitives.handles.many import fetch_many, fetch_previous_values
+from quorate.primitives.handles.moment_pages import Contents, MomentPages, Page
 from quorate.primitives.handles.steps import NotApplied, ReadStep
 from quorate.primitives.replicated.unchanged import UNCHANGED_OP
-from quorate.primitives.wire.limits import PAGE_ROWS_MAX
-from quorate.primitives.wire.operations import ENTRY_HEADER
 from quorate.primitives.wire.pages import decode_series
 from quorate.primitives.wire.records import Answer, Read
-
-Contents = list[bytes | None]
-"""The content of each key, or None for a missing key."""
 
 CHECKED_READS: Final = 2
 """The number of reads with a check that precede a transaction."""
@@ -54,11 +50,7 @@ class ManyQuery(NamedTuple):
     """Whether a content includes the entry's revision."""
 
 
-_Page = tuple[int, list[bytes], Answer]
-"""A partition, the keys that its answer covers, and that answer."""
-
-
-async def read_many(handle: Handle, query: ManyQuery, keys: Sequence[bytes], read: ReadLevel) -> Contents:
+async def read_many(handle: Handle, query: ManyQuery, keys: list[bytes], read: ReadLevel) -> Contents:
     """Returns the content of each of the distinct ``keys``. A linearizable read shows one moment."""
     port = handle._port
     if port.gathering.step is not None:
@@ -92,71 +84,33 @@ async def get_many(handle: Handle, query: ManyQuery, keys: Sequence[bytes]) -> C
     return contents
 
 
-async def _read_and_check(handle: Handle, query: ManyQuery, keys: Sequence[bytes]) -> Contents | None:
+async def _read_and_check(handle: Handle, query: ManyQuery, keys: list[bytes]) -> Contents | None:
     """Returns None if an entry has changed meanwhile, or if the primitive was deleted."""
     port, ref = handle._port, handle._ref
     if ref.primitive is None and await port.partitions(ref) is None:
         return [None] * len(keys)
     if (resolved := ref.last) is None:
         return None
-    unread: dict[int, list[bytes]] = {}
-    seen: dict[int, int] = {}
+    read = MomentPages(query.has_revisions)
     for key in keys:
-        slot, number = port._locate(resolved, key)
-        if number not in unread:
-            unread[number], seen[number] = [], port._seen_in_slot(slot)
-        unread[number].append(key)
-    new_pages: list[_Page] = []
-    contents: dict[bytes, bytes | None] = {}
-    rounds: list[list[_Page]] = []
-    are_few = len(_first_page(list(keys))) == len(keys)
+        slot, partition = port._locate(resolved, key)
+        read.add_key(key, partition, port._seen_in_slot(slot))
     try:
-        while unread:
-            asked = unread if are_few else {number: _first_page(rest) for number, rest in unread.items()}
+        while asked := read.choose_next_keys():
             answers = await port._query_each(ref, query.op, asked, LINEARIZABLE)
-            rounds.append(pages := [])
-            before, unread = unread, {}
-            for (number, page_keys), answer in zip(asked.items(), answers, strict=True):
-                if answer is None or ref.last != resolved:
-                    return None
-                series = decode_series(answer.result)
-                contents.update(zip(page_keys, series, strict=False))
-                pages.append((number, page_keys[: len(series)], answer))
-                # An answer below the seen revision comes from a database that has lost writes.
-                is_comparable = query.has_revisions and seen[number] <= answer.revision
-                if not (is_comparable and _are_up_to(seen[number], series)):
-                    new_pages.append(pages[-1])
-                if len(series) < len(before[number]):
-                    unread[number] = before[number][len(series) :]
-        for pages in _choose_checks(rounds, new_pages) if new_pages else ():
+            if ref.last != resolved or not read.add_round(asked, answers):
+                return None
+        for pages in read.choose_checks():
             if not await _are_unchanged(handle, query, pages) or ref.last != resolved:
                 return None
     except Deleted:
         if ref.only is not None:
             raise
         return None
-    return [contents[key] for key in keys]
+    return read.list_contents(keys)
 
 
-def _choose_checks(rounds: list[list[_Page]], new_pages: list[_Page]) -> list[list[_Page]]:
-    """Returns the pages to check, round by round. A page needs none if all others were true before it."""
-    if len(new_pages) == 1:
-        rounds = [[page for page in pages if page is not new_pages[0]] for pages in rounds]
-    elif len(rounds[-1]) == 1:
-        rounds = rounds[:-1]
-    return [pages for pages in rounds if pages]
-
-
-def _are_up_to(revision: int, contents: Contents) -> bool:
-    """Whether all these entries exist, and none was written after ``revision``."""
-    return all(one is not None and ENTRY_HEADER.unpack_from(one)[0] <= revision for one in contents)
-
-
-def _first_page(keys: list[bytes]) -> list[bytes]:
-    return keys[: count_fitting_keys(keys[:PAGE_ROWS_MAX])]
-
-
-async def _are_unchanged(handle: Handle, query: ManyQuery, pages: list[_Page]) -> bool:
+async def _are_unchanged(handle: Handle, query: ManyQuery, pages: list[Page]) -> bool:
     """Checks pages of different partitions."""
     port, ref = handle._port, handle._ref
     checks: dict[int, list[Any]] = {number: [answer.revision, *keys] for number, keys, answer in pages}

@@ -16,10 +16,31 @@ import struct
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from quorate.primitives.wire.limits import ARGUMENT_BYTES_MAX
+
 _ROW_HEADER: Final = struct.Struct(">HI")
 _LENGTH: Final = struct.Struct(">I")
 _MISSING: Final = 0xFFFFFFFF
 _MISSING_BYTES: Final = _LENGTH.pack(_MISSING)
+_KEYS_BYTES_MAX: Final = ARGUMENT_BYTES_MAX - 64
+_KEY_OVERHEAD_BYTES: Final = 8
+"""The maximum overhead of a key in the arguments: its encoding header, and the length of its value."""
+
+
+def count_fitting(sizes: list[int], bytes_max: int) -> int:
+    """Returns how many items from the start of ``sizes`` fit into ``bytes_max`` together. The first item
+    always counts, even if it is too large."""
+    total = 0
+    for count, size in enumerate(sizes):
+        total += size
+        if count and total > bytes_max:
+            return count
+    return len(sizes)
+
+
+def count_fitting_keys(keys: Iterable[bytes]) -> int:
+    """Returns how many of the first ``keys`` fit into the arguments of one request."""
+    return count_fitting([len(key) + _KEY_OVERHEAD_BYTES for key in keys], _KEYS_BYTES_MAX)
 
 
 def encode_page(rows: Iterable[tuple[bytes, bytes]], rows_max: int, bytes_max: int) -> bytes:

@@ -22,7 +22,6 @@ from quorate.primitives.handles.many import (
     call_key_partitions,
     check_collection,
     clear_partitions,
-    count_fitting_keys,
     query_all,
 )
 from quorate.primitives.handles.marks import READ, WRITE, single_request
@@ -34,6 +33,7 @@ from quorate.primitives.replicated.entries import HEADER
 from quorate.primitives.types.counter_map.handle_ranking import Ranking
 from quorate.primitives.types.counter_map.machine import MANY_MAX, NUMBER, CounterMapMachine, Op, QueryOp
 from quorate.primitives.wire.codec import Key, encode_key, read_key, read_value
+from quorate.primitives.wire.pages import count_fitting_keys
 from quorate.primitives.wire.records import U32
 
 _GET_MANY = ManyQuery(QueryOp.GET_MANY, lambda value: NUMBER.pack(read_value(value)), has_revisions=False)
