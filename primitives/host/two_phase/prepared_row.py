@@ -33,11 +33,11 @@ class PreparedRow(NamedTuple):
 
 def encode_prepared(row: PreparedRow) -> bytes:
     """Encodes a row of ``HostTable.RESERVATION``."""
-    counts = len(row.alive), len(row.ended)
-    head = _HEAD.pack(
-        row.session, row.sequence, row.prepared_ms, row.level, row.decider, *row.ticket, *counts
-    )
-    return b"".join([head, *[U64.pack(number) for number in row.alive + row.ended], row.steps])
+    session, sequence, prepared_ms, level, decider, (epoch, revision), alive, ended, steps = row
+    head = _HEAD.pack(session, sequence, prepared_ms, level, decider, epoch, revision, len(alive), len(ended))
+    if alive or ended:
+        head += b"".join([U64.pack(number) for number in alive + ended])
+    return head + steps
 
 
 def decode_prepared(data: bytes) -> PreparedRow:

@@ -6,6 +6,8 @@ from quorate.primitives.errors import Code
 from quorate.primitives.host.partitions.catalog import CatalogOp
 from quorate.primitives.host.rows.layout import HostTable, host_prefix
 from quorate.primitives.host.two_phase.prepared_row import decode_prepared, encode_prepared
+from quorate.primitives.host.two_phase.reservations import KEPT_STEP_BYTES_MAX
+from quorate.primitives.wire.codec import encode_value
 from tests.helpers.local_group import SLOT
 from tests.helpers.two_phase_stage import ONE, OTHER, K, Stage
 
@@ -50,6 +52,14 @@ def test_readers_share_a_reservation():
     assert stage.catalog(CatalogOp.TRANSACT, [], [check], stage.bob).code == Code.OK
     assert finish().code == Code.OK
     assert stage.send(write).code == Code.OK
+
+
+@pytest.mark.parametrize("size", [1, KEPT_STEP_BYTES_MAX])
+def test_prepared_steps_take_effect_from_memory_and_from_their_row(size):
+    stage, value = Stage("map"), encode_value(bytes(size))
+    finish = stage.prepare(stage.part("map", "PUT", K, body=value))
+    assert finish().code == Code.OK
+    assert stage.send(stage.part("map", "GET", K)).result.endswith(value)
 
 
 def test_steps_that_were_prepared_at_an_old_level_take_effect():
