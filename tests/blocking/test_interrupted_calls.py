@@ -282,7 +282,8 @@ def test_a_handler_that_has_interrupted_a_future_gets_an_error_and_can_close(cli
     def handler():
         with pytest.raises(RuntimeError, match="inside a future"):
             queue.offer(1)
-            queue.size()
+            while True:  # Calls succeed until the take has acknowledged its element, and needs the future.
+                queue.size()
         client.close()
 
     class Signalling(list):
