@@ -18,7 +18,6 @@ from pathlib import Path
 
 import pytest
 
-from quorate.ops.jobs.processes import find_descendants
 from quorate.testing import Node
 from tests.helpers.devprocess import COMMAND, Run, environment, quorate
 from tests.helpers.waiting import GUARD_S, wait_until
@@ -340,14 +339,6 @@ def test_at_a_terminal_passwords_and_job_control_work_and_the_lock_is_kept(node:
     finally:
         terminal.close()
     wait_until(lambda: not is_held(run, "tty"))
-
-
-@pytest.mark.skipif(sys.platform != "linux", reason="only Linux lets a process adopt orphans")
-def test_a_child_counts_as_a_part_of_the_command_until_it_is_reaped() -> None:
-    with subprocess.Popen(["true"]) as child:
-        os.waitid(os.P_PID, child.pid, os.WEXITED | os.WNOWAIT)
-        assert child.pid in find_descendants(os.getsid(0), set(), is_own_session=False)
-    assert child.pid not in find_descendants(os.getsid(0), set(), is_own_session=False)
 
 
 @pytest.mark.parametrize("ending", ["delete", "kill"])

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from quorate.ops.jobs.processes import find_descendants
 from tests.helpers.devprocess import environment, gone
 from tests.helpers.waiting import GUARD_S
 
@@ -150,3 +151,11 @@ def test_ctrl_z_is_ignored_without_a_shell_to_continue_the_command() -> None:
         os.close(keys)
         process.kill()
         process.wait()
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux lets a process adopt orphans")
+def test_a_child_counts_as_a_part_of_the_command_until_it_is_reaped() -> None:
+    with subprocess.Popen(["true"]) as child:
+        os.waitid(os.P_PID, child.pid, os.WEXITED | os.WNOWAIT)
+        assert child.pid in find_descendants(os.getsid(0), set(), is_own_session=False)
+    assert child.pid not in find_descendants(os.getsid(0), set(), is_own_session=False)
