@@ -160,6 +160,7 @@ class Redis(System):
 
     def bring_back(self) -> None:
         options = ["--bind", "127.0.0.1", "--port", str(self.port), "--appendonly", "yes"]
+        options += ["--appendfsync", "always"]  # Otherwise a kill can lose writes while the disk is busy.
         self.server = subprocess.Popen(["redis-server", *options], cwd=self.folder, stdout=subprocess.DEVNULL)
         wait_until(self._answers)
 
