@@ -22,8 +22,9 @@ PROGRAMS = Path(__file__).with_name("clients")
 REMOVED = re.compile(
     r"Semaphore.* [Rr]esize\(| [Ee]arlierForms\b|quorate\.(TaskInfo|WorkStats): +public quorate\.\1\("
     r"|HeldLocks struct \{ Token |quorate\.Held(Locks)?: .* token\(\)"
+    r"|\(h \*?Task(Steps)?\[V\]\) (Complete|Release|ReleaseContext)\("
 )
-"""The declarations whose removal the changelog announces."""
+"""The declarations whose removal or change the changelog announces."""
 
 
 @pytest.fixture(scope="module")
