@@ -17,6 +17,7 @@ import trio
 from quorate.bench.harness.launcher import COMMAND, child_environment, last_words
 from quorate.bench.harness.launcher_async import reap, spawn
 from quorate.bench.verify.processes.network import CLIENTS, Network
+from quorate.bench.verify.workloads.machine import Tally
 
 CLIENT_PORT: Final = 7400
 PEER_PORT: Final = 7500
@@ -110,6 +111,8 @@ class Cluster:
             *entry,
             "--listen",
             f"{self.network.address(name)}:{CLIENT_PORT}",
+            "--machine",
+            Tally.__module__,
             "--allow-plaintext",
             "--until-eof",
         ]

@@ -37,6 +37,8 @@ PATIENCE_S: Final = 600
 LOOK_S: Final = 3
 SAY_S: Final = 60
 ROUND_S: Final = 30
+WORKLOADS: Final = [name for name in RECORDED if name != "machine"]
+"""These nodes load no state machine."""
 WORKLOADS_A_ROUND: Final = 3
 CALL_PAUSE_S: Final = 1.0
 
@@ -231,7 +233,7 @@ class Scenario:
             folder = self._site.folder / f"round-{number}"
             folder.mkdir()
             first = number * WORKLOADS_A_ROUND
-            names = [RECORDED[(first + at) % len(RECORDED)] for at in range(WORKLOADS_A_ROUND)]
+            names = [WORKLOADS[(first + at) % len(WORKLOADS)] for at in range(WORKLOADS_A_ROUND)]
             async with AsyncExitStack() as stack:
                 url = f"{self._url}/{folder.name}"
                 clients = [await stack.enter_async_context(quorate.connect(url)) for _ in range(CALLERS)]
