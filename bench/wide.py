@@ -23,7 +23,6 @@ from quorate.bench.harness.launcher import temporary_directory
 from quorate.bench.harness.ports import HOST, free_node_port
 from quorate.bench.harness.program import Program
 from quorate.bench.load.scenario.nodes import Nodes
-from quorate.bench.load.scenario.reports import add_file_options, describe_run, publish
 from quorate.bench.load.wide import machine
 from quorate.bench.load.wide.commands import COMMANDS
 from quorate.bench.load.wide.etcd_api import ETCD_API, HTTP
@@ -147,6 +146,9 @@ def _parse_pattern(text: str) -> re.Pattern[str]:
 
 def main(argv: Sequence[str] | None = None) -> None:
     """Runs the command line."""
+    # Imported late, so that the package `wide` can first name the extra that the plots need.
+    from quorate.bench.load.scenario.reports import add_file_options, describe_run, publish
+
     program = Program("wide", __doc__)
     option(program, "--sizes", "entries in a primitive, with commas", type=counts, default="100,30000")
     option(program, "--match", "only calls whose names match this regex", type=_parse_pattern, default=".")

@@ -4,3 +4,7 @@
 call, add a line to ``features.py``: both Python clients and the gRPC API then make it. Each interface turns a
 feature into a *job*, which ``meter.py`` repeats and times.
 """
+
+from quorate.bench.harness.program import require_module
+
+require_module("wide", "matplotlib", "bench")
