@@ -5,14 +5,12 @@ from __future__ import annotations
 import os
 import queue
 import re
-import selectors
 import signal
 import subprocess
 import sys
 import threading
 import time
 from collections.abc import Callable, Iterable
-from contextlib import ExitStack
 from functools import cache
 from pathlib import Path
 from types import TracebackType
@@ -21,7 +19,7 @@ import quorate as quorate_package
 from tests.helpers import loaded_command as loading
 from tests.helpers.ports import free_port
 from tests.helpers.progress import without_progress
-from tests.helpers.waiting import GUARD_S
+from tests.helpers.waiting import GUARD_S, wait_until
 
 ISOLATED = ("unshare", "--map-root-user", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh")
 """Runs the words after it in a network namespace of their own."""
@@ -180,23 +178,16 @@ def quorate(
 
 def kill_and_wait(pids: Iterable[int]) -> None:
     """Kills processes that need not be children. Until they have ended, they hold locks and write files."""
-    if not hasattr(os, "pidfd_open"):  # Only Linux lets a process wait for others than its children.
-        for pid in pids:
-            os.kill(pid, signal.SIGKILL)
-        return
-    with ExitStack() as stack:
-        handles = [stack.enter_context(open(os.pidfd_open(pid), "rb")) for pid in dict.fromkeys(pids)]
-        for handle in handles:
-            signal.pidfd_send_signal(handle.fileno(), signal.SIGKILL)
-        for handle in handles:
-            with selectors.PollSelector() as ended:
-                ended.register(handle, selectors.EVENT_READ)
-                assert ended.select(GUARD_S)
+    killed = list(dict.fromkeys(pids))
+    for pid in killed:
+        os.kill(pid, signal.SIGKILL)
+    wait_until(lambda: all(map(gone, killed)))
 
 
 def gone(pid: int) -> bool:
-    """Whether the process has ended; a zombie counts as ended."""
+    """Whether the process has ended. A zombie counts as ended once its other threads have."""
     try:
-        return "Z" in Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
+        is_zombie = "Z" in Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
+        return is_zombie and len(os.listdir(f"/proc/{pid}/task")) <= 1
     except FileNotFoundError, ProcessLookupError:
         return True
