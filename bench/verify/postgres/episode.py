@@ -27,6 +27,7 @@ from quorate.bench.verify.postgres.server import OWNER
 from quorate.bench.verify.postgres.site import COUNT, Site
 from quorate.bench.verify.postgres.writing import Writes, check_cluster
 from quorate.bench.verify.processes.runner import Clients, Outcome, judge_afterwards, under_load
+from quorate.bench.verify.workloads.machine import Tally
 
 GROUPS: Final = 2
 CALM_S: Final = (1.0, 3.0)
@@ -51,7 +52,8 @@ def play(theme: Theme, workloads: Sequence[str], seed: str, seconds: float, fold
     least once. Then checks the histories, which stay in ``folder`` with the logs."""
     result = Result(0, seed, COUNT, list(workloads))
     with judge_afterwards(result, folder), ExitStack() as stack:
-        site = Site(stack, folder, "--groups", str(GROUPS), *theme.options, is_pooled=theme.is_pooled)
+        options = "--groups", str(GROUPS), "--machine", Tally.__module__, *theme.options
+        site = Site(stack, folder, *options, is_pooled=theme.is_pooled)
         # With this default, a crash loses commits unless Quorate turns ``synchronous_commit`` on itself.
         site.server.sql(f"ALTER ROLE {OWNER} SET synchronous_commit = off")
         for number in range(COUNT):
