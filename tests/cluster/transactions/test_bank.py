@@ -86,7 +86,8 @@ class Bank:
         self.stack, self.url, self.folder = stack, url, folder
         self.journals, self.running, self.backups = [], {}, {}
         old = take_former_release(folder / "old", VERSIONS["1.3"])
-        (old / "bench").symlink_to(ROOT / "bench")
+        for path in ("bench", "primitives/exception_groups.py"):  # Today's workload, and what it imports.
+            (old / path).symlink_to(ROOT / path)
         for code in (old, CODE, CODE):
             self.start(code)
         self.go_on()
