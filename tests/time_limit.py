@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 import faulthandler
 import signal
 import sys
 from collections.abc import Iterator
+from contextlib import suppress
 from types import FrameType
 from typing import Final
 
@@ -36,6 +38,8 @@ def _fail(_number: int, _frame: FrameType | None) -> None:
         root = trio.lowlevel.current_root_task()
         assert root is not None
         print("\n".join(_tasks(root)), file=sys.stderr)
+    with suppress(RuntimeError):  # No asyncio loop runs.
+        print("\n".join(map(asyncio.format_call_graph, asyncio.all_tasks())), file=sys.stderr)
     pytest.fail(f"it has run for more than {SECONDS} s")
 
 
