@@ -8,6 +8,7 @@ A coroutine awaits a :class:`Future` until the future is resumed. Cancelling the
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Sequence
+from contextvars import copy_context
 from random import Random
 from typing import Any, Generic, Protocol, TypeVar
 
@@ -58,10 +59,12 @@ class Future:
 class Task(Generic[T]):
     """A running coroutine. When the coroutine returns or raises, ``ended`` is called once with this task."""
 
-    __slots__ = ("_awaited", "_coroutine", "_ended", "dropped", "error", "is_done", "result")
+    __slots__ = ("_awaited", "_context", "_coroutine", "_ended", "dropped", "error", "is_done", "result")
 
     def __init__(self, coroutine: Coroutine[Future, None, T], ended: Callable[[Task[T]], None]) -> None:
         self._coroutine = coroutine
+        self._context = copy_context()
+        """As on an event loop, a task's context variables reach neither other tasks nor the caller."""
         self._ended = ended
         self._awaited: Future | None = None
         self.dropped = False
@@ -91,8 +94,9 @@ class Task(Generic[T]):
 
     def _advance(self, error: BaseException | None) -> None:
         self._awaited = None
+        run, coroutine = self._context.run, self._coroutine
         try:
-            future = self._coroutine.send(None) if error is None else self._coroutine.throw(error)
+            future = run(coroutine.send, None) if error is None else run(coroutine.throw, error)
         except StopIteration as stop:
             self.result = stop.value
         except (Cancelled, Exception) as raised:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextvars import ContextVar
 from functools import partial
 from random import Random
 from typing import Any
@@ -160,3 +161,18 @@ def test_concurrent_calls_are_cancelled_with_their_caller_and_pass_on_errors() -
     heap.run_until(200)
     assert [task.result for task in finished] == ["as it is at 59"]
     assert gone == [60, 70]
+
+
+def test_a_waiting_task_leaves_the_callers_context_unchanged():
+    variable, future = ContextVar("variable", default="outside"), Future()
+
+    async def wait():
+        variable.set("inside")
+        await future
+        return variable.get()
+
+    task = Task(wait(), lambda _: None)
+    task.start()
+    assert variable.get() == "outside"
+    future.resume()
+    assert task.result == "inside"
