@@ -22,9 +22,12 @@ PROGRAMS = Path(__file__).with_name("clients")
 REMOVED = re.compile(
     r"Semaphore.* [Rr]esize\(| [Ee]arlierForms\b|quorate\.(TaskInfo|WorkStats): +public quorate\.\1\("
     r"|HeldLocks struct \{ Token |quorate\.Held(Locks)?: .* token\(\)"
-    r"|\(h \*?Task(Steps)?\[V\]\) (Complete|Release|ReleaseContext)\("
 )
-"""The declarations whose removal or change the changelog announces."""
+"""The declarations whose removal the changelog announces."""
+NEW_OPTIONS = re.compile(
+    r"(\(h \*?Task(?:Steps)?\[V\]\) (?:Complete|Release|ReleaseContext)\(.*?)(?:, )?options \.\.\.Option"
+)
+"""Go's methods that have gained options, as the changelog announces. The rest of each must be unchanged."""
 
 
 @pytest.fixture(scope="module")
@@ -121,6 +124,7 @@ def java_declarations(client):
 def test_every_public_declaration_of_release_1_3_is_unchanged_unless_it_is_listed(language, clients):
     declarations = {"go": go_declarations, "java": java_declarations}[language]
     older, today = (set(declarations(clients[age] / language)) for age in ("1.3", "today"))
+    today = {NEW_OPTIONS.sub(r"\1", one) for one in today}
     assert len(older) > 1000, "the tool prints another format; adapt this file to it"
     assert not (missing := {one for one in older - today if not REMOVED.search(one)}), "\n".join(
         sorted(missing)
