@@ -33,7 +33,7 @@ def connect(
     """Returns a client that all threads of a program can share.
 
     The arguments are those of :func:`quorate.connect`. The client connects at its first call, so a module can
-    create it at import time. A forked process connects again, with a session of its own.
+    create it at import time. A forked process connects again, to the same cluster, with a session of its own.
 
     ``with quorate.blocking.connect() as client:`` closes the client at the end of the block, and so does
     :meth:`Client.close`. Otherwise it is closed when the program exits, after its ``atexit`` handlers, or

@@ -28,13 +28,14 @@ class Sessions:
         thread = self._thread
         while (successors := thread.successors) is not None:
             if not successors:
-                successors.append(self._new_thread())
+                successors.append(self._new_thread(thread.cluster_id))
             thread = self._thread = successors[0]
         return thread
 
     def renew(self) -> None:
-        """Prepares a new session in a forked process. A closed client stays closed."""
-        inherited, self._thread = self._thread, self._new_thread()
+        """Prepares a new session in a forked process, on the parent's cluster. A closed client stays
+        closed."""
+        inherited, self._thread = self._thread, self._new_thread(self._thread.cluster_id)
         self._thread.is_closed = inherited.is_closed and inherited.successors is None
         inherited.abandon()
 

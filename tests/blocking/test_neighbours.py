@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import subprocess
 import sys
-from contextlib import nullcontext
+from contextlib import ExitStack, nullcontext
 from contextvars import Context, ContextVar
 from dataclasses import dataclass
 from queue import SimpleQueue
@@ -167,6 +167,33 @@ def test_calls_and_watches_fail_when_another_cluster_has_taken_the_address():
                 with pytest.raises(ClusterMismatch, match="open a new client"):
                     call()
             assert grant.lost
+
+
+def test_a_forked_process_stays_with_the_cluster_of_its_parent():
+    port = free_port(1)
+    program = f"""if True:
+        import os, quorate.blocking
+        counter = quorate.blocking.connect("quorate://127.0.0.1:{port}").counter("visits")
+        print(counter.get(), flush=True)
+        input()
+        for generation in range(2):
+            if os.fork():
+                os.wait()
+                os._exit(0)
+        try:
+            counter.set(1)
+        except quorate.ClusterMismatch:
+            print("refused")
+    """
+    with ExitStack() as stack:
+        with cluster(1, groups=1, port=port):
+            command, pipe = [sys.executable, "-c", program], subprocess.PIPE
+            parent = stack.enter_context(
+                subprocess.Popen(command, stdin=pipe, stdout=pipe, env=environment())
+            )
+            assert parent.stdout.readline() == b"0\n"
+        with cluster(1, groups=1, port=port):
+            assert parent.communicate(b"\n", GUARD_S)[0] == b"refused\n"
 
 
 @pytest.mark.parametrize("first", ["", "check()"])
