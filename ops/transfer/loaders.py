@@ -60,7 +60,7 @@ class Entry(NamedTuple):
 
     writes: list[Write]
     key: bytes = b""
-    """The key that selects the partition."""
+    """The key that selects the partition. Except in a multimap, an entry replaces one with the same key."""
     lease: tuple[int, int] | None = None
     """The exported lease of the entry, as (id, time to live in ms). Only entries of a key space (kv or etcd)
     can have one."""
@@ -191,7 +191,7 @@ def _load_tree(plan: Plan, fields: Fields) -> Entry:
         raise ValueError('"path" is not a list of names, such as ["config", "db"]')
     # The node may already exist without a value, if one of its children was loaded first. So also send a SET.
     create = Write(tree.Op.CREATE, [path, tree.Flag.RECURSIVE], value)
-    return Entry([create, Write(tree.Op.SET, [path, 0, 0], value)])
+    return Entry([create, Write(tree.Op.SET, [path, 0, 0], value)], path)
 
 
 def _load_by_append(op: int, plan: Plan, fields: Fields) -> Entry:
@@ -294,8 +294,9 @@ def _load_machine(plan: Plan, fields: Fields) -> Entry:
     table = fields.take("table", str)
     if not table.isidentifier():
         raise ValueError(f"{table!r:.60} is not the name of a table")
-    args = [plan.config.decode(), plan.version, table, fields.key()]
-    return Entry([Write(machines.Op.LOAD, args, fields.value())])
+    key = fields.key()
+    load = Write(machines.Op.LOAD, [plan.config.decode(), plan.version, table, key], fields.value())
+    return Entry([load], table.encode() + b"\0" + key)
 
 
 def _reject_entry(plan: Plan, fields: Fields) -> Entry:

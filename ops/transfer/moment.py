@@ -6,7 +6,8 @@ has changed meanwhile, which three checks establish:
 
 - A second read gives the same lines.
 - No partition's history has an event between the two reads. That finds a change that was undone again.
-- Counters have no history, so one transaction between the two reads finds the same numbers.
+- Counters have no history, so one transaction between the two reads finds the same numbers. If they are too
+  many for that, their groups must have had no write at all.
 
 Otherwise the export takes a backup, and reads that.
 """
@@ -80,6 +81,14 @@ class _CheckedSource(LiveSource):
             raise NeedsBackup(_CHANGED)
         return True
 
+    def check_groups_of_counters(self) -> None:
+        """Raises NeedsBackup if a counter's group has had a write between the counter's two reads."""
+        if any(first < last for name in self._counters for first, last in self._spans[name][1].values()):
+            raise NeedsBackup(
+                f"one transaction cannot read {len(self._counters)} counters, and the cluster is in use",
+                "Export them by name, 64 at a time",
+            )
+
     async def check_histories(self) -> None:
         """Raises NeedsBackup if a partition has an event between its first and its last answer."""
         checks = [
@@ -152,6 +161,8 @@ async def export_moment(client: Client, selection: Selection, timeout_s: float) 
             are_counters_checked = await source.check_counters()
             if digest != (await _read(source, selection, lambda _: None))[1]:
                 raise NeedsBackup(_CHANGED)
+            if not are_counters_checked:
+                source.check_groups_of_counters()
             await source.check_histories()
         except NeedsBackup as reason:
             spool.truncate(0)
@@ -162,12 +173,10 @@ async def export_moment(client: Client, selection: Selection, timeout_s: float) 
                     CONDITION,
                 ) from None
             return
-        # If no backup can be taken, two equal reads of the counters have to do.
-        if are_counters_checked or await _export_from_backup(client, selection):
-            spool.seek(0)
-            shutil.copyfileobj(spool, sys.stdout)
-            sys.stdout.flush()
-            await export.report()
+        spool.seek(0)
+        shutil.copyfileobj(spool, sys.stdout)
+        sys.stdout.flush()
+        await export.report()
 
 
 async def _export_from_backup(client: Client, selection: Selection) -> str:

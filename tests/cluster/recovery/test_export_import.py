@@ -249,6 +249,17 @@ def test_existing_primitives_are_refused_unless_they_are_to_be_replaced(run, url
     assert run("export", "list", "absent")[:2] == (3, "")
 
 
+@pytest.mark.parametrize("name", ["map", "sorted_map", "counter_map", "tree", "kv", "etcd", "machine"])
+def test_the_last_line_of_a_repeated_key_wins(run, url, tmp_path, name) -> None:
+    settings, entry = SAMPLES[name][0], next(one for one in SAMPLES[name][1:] if "value" in one)
+    earlier = [entry | {"value": str(number) if name == "etcd" else number} for number in range(300)]
+    exports = []
+    for entries in ([entry], [*earlier, entry]):
+        output(run, "import", "--replace", saved(tmp_path, sample(name, of={name: [settings, *entries]})))
+        exports.append(content(output(run, "export"))[1:])
+    assert exports[0] == exports[1]
+
+
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 def test_files_from_windows_are_accepted(run, url, tmp_path, encoding) -> None:
     output(run, "import", saved(tmp_path, sample("list").replace("\n", "\r\n\r\n"), encoding))

@@ -74,16 +74,21 @@ def before_each_lookup(monkeypatch: pytest.MonkeyPatch, action: Callable[[str], 
 
 
 @pytest.mark.parametrize("may_back_up", [True, False])
-@pytest.mark.parametrize("name", TOKENS)
-def test_a_token_that_evades_every_read_is_not_lost(run, client, monkeypatch, name, may_back_up) -> None:
+@pytest.mark.parametrize(("name", "counters"), [*((name, 0) for name in TOKENS), ("counter", 100)])
+def test_a_token_that_evades_every_read_is_not_lost(
+    run, client, monkeypatch, name, counters, may_back_up
+) -> None:
     """The token is always in the primitive that is not being read, so two reads give the same lines."""
+    for number in range(counters):
+        client.counter(f"c{number}").set(1)
     give, take = TOKENS[name]
     handles = {one: getattr(client, name)(one) for one in "ab"}
     give(handles["b"]), take(handles["b"]), give(handles["a"])
 
     def evade(read: str) -> None:
-        give(handles["b" if read == "a" else "a"])
-        take(handles[read])
+        if read in handles:
+            give(handles["b" if read == "a" else "a"])
+            take(handles[read])
 
     before_each_lookup(monkeypatch, evade)
     if not may_back_up:
@@ -93,7 +98,7 @@ def test_a_token_that_evades_every_read_is_not_lost(run, client, monkeypatch, na
         assert (code, text.count("777" if name == "counter" else "token")) == (0, 1), err
     else:
         assert (code, text) == (4, "")
-        assert "changed during the export" in err and "right admin" in err
+        assert ("64 at a time" if counters else "changed during the export") in err and "right admin" in err
 
 
 def test_writes_to_other_data_and_the_passing_of_time_need_no_backup(run, client, monkeypatch) -> None:
@@ -117,7 +122,10 @@ def test_more_counters_than_a_transaction_can_read_are_exported(
         client.counter(f"c{number}").set(1)
     if not may_back_up:
         forbid_backups(monkeypatch)
+    client.close()
     code, text, err = run("export")
+    while not may_back_up and "the cluster is in use" in err:  # Sessions end in the background.
+        code, text, err = run("export")
     assert (code, sum(json.loads(line).get("value", 0) for line in text.splitlines())) == (0, 100), err
 
 
