@@ -301,14 +301,16 @@ class _Interpreted(Rounds):
 
 
 class Languages(_Interpreted):
-    """A Go and a Java program that share their objects. One has a proxy, and the other calls the nodes."""
+    """A Go and a Java program that share their objects. Go calls the nodes, and Java has a proxy. An odd
+    seed swaps them."""
 
     def __init__(self, scene: Scene) -> None:
         super().__init__(scene)
         self._programs = {}
         folder = self.hosts.folder
         command = launcher(folder)
-        for name, is_direct in zip(self.random.sample(["Go", "Java"], 2), (False, True), strict=True):
+        names = ("Go", "Java") if scene.seed % 2 else ("Java", "Go")
+        for name, is_direct in zip(names, (False, True), strict=True):
             user = name.lower()
             url = self.hosts.url(user, "languages", grpc=is_direct)
             url += f"&token_file={self.hosts.token_file(user)}"

@@ -20,6 +20,7 @@ from tests.scenarios.soak.contents import contents, differences
 from tests.scenarios.soak.events import REPEATED, UPGRADE, Operator, cycles
 from tests.scenarios.soak.findings import Findings
 from tests.scenarios.soak.hosts import NAMES, PATIENCE_S, PREVIOUS, SESSION_S, Hosts, pids
+from tests.scenarios.soak.lanes import Lanes
 from tests.scenarios.soak.levelling import JUDGED_FROM_S, Measurements
 
 CALM_SHARE: Final = 1 / 240
@@ -87,7 +88,7 @@ class Soak:
         programs = stack.enter_context(ExitStack())
         scene = Scene(hosts, self.findings, self._seed, programs, programs.enter_context(admin))
         stack.callback(scene.is_over.set)
-        self._clients.extend(kind(scene) for kind in KINDS)
+        self._clients.extend(kind(scene) for kind in (*KINDS, Lanes))
         self._began = time.monotonic()
         work = [*(one.run for one in self._clients), lambda: self._sample(scene)]
         threads = [threading.Thread(target=one, daemon=True) for one in work]
