@@ -19,7 +19,7 @@ from pathlib import Path
 import pytest
 
 from quorate.testing import Node
-from tests.helpers.devprocess import COMMAND, Run, environment, quorate
+from tests.helpers.devprocess import COMMAND, Run, environment, gone, quorate
 from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
@@ -101,10 +101,6 @@ def session_of(pid: int) -> str:
             return environ.partition("QUORATE_SESSION=")[2][:32]
 
 
-def runs(pid: int) -> bool:
-    return state(pid) != "Z"
-
-
 def is_held(run: Run, name: str) -> bool:
     """Whether the lock is held."""
     code, _, errors = run("lock", "show", name)
@@ -131,7 +127,7 @@ def test_a_signal_at_any_moment_leaves_no_command_without_its_lock(node: Node) -
         assert code in (-number, 128 + number), errors
         assert errors == ""
         pids += [int(line.split()[1]) for line in out.splitlines()]
-    assert not any(runs(pid) for pid in pids)
+    assert all(map(gone, pids))
 
 
 def test_an_interrupted_wait_leaves_the_queue_at_once(node: Node, run: Run) -> None:
@@ -187,7 +183,7 @@ def test_deleting_the_lock_stops_its_command(node: Node, run: Run) -> None:
         assert run("primitive", "delete", "deleted", "--yes")[0] == 0
         code, _, errors = one.end()
     assert code == 8 and "lost the lock deleted while the command ran" in errors
-    assert not runs(pid)
+    assert gone(pid)
 
 
 @pytest.mark.parametrize("lost", [False, True])
@@ -208,7 +204,7 @@ def test_a_command_of_another_user_is_reported_as_still_running(node: Node, run:
             one.process.terminate()
             assert "cannot pass on SIGTERM: " in one.process.stderr.readline()
             assert is_held(run, name)
-        assert runs(pid)
+        assert not gone(pid)
         assert one.process.poll() is None
         os.kill(pid, signal.SIGINT)
         assert one.end()[0] == (8 if lost else 130)
@@ -230,7 +226,7 @@ def test_a_command_does_not_outlive_a_quorate_that_is_killed(node: Node, killed:
             code, _, errors = one.end()
             assert code == 8
             assert "quorate: lost the lock holder: " in errors
-        assert not runs(pid)
+        assert gone(pid)
 
 
 def test_as_process_1_it_reaps_orphans_and_ends_with_the_command(node: Node) -> None:
