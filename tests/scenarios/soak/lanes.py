@@ -59,7 +59,7 @@ class Lanes(Rounds):
             self._started[sequence] = number + 1
             self._running.update(limits.keys())
             self.findings.add(*(f"{one} runs too many" for one in limits if self._running[one] > limits[one]))
-        time.sleep(0.05)  # The work, during which another task could start.
+        time.sleep(0.05)  # Instant handlers would never overlap, so a broken limit would go unnoticed.
         with self._lock:
             self._running.subtract(limits.keys())
             self._ended += 1
