@@ -94,6 +94,31 @@ def test_processes_that_python_did_not_fork_have_sessions_of_their_own(node: Clu
     finish(start(node, FORKS_UNSEEN))
 
 
+FORKS_UNSEEN_AND_WAITS = """
+import ctypes, types
+fork, master = ctypes.PyDLL(None).fork, os.getpid()
+sys.modules["uwsgi"] = types.SimpleNamespace(worker_id=lambda: 0, masterpid=lambda: master)
+by_name = quorate.blocking.connect(os.environ["QUORATE_URL"].replace("127.0.0.1", "localhost"))
+by_name.counter("visits").get()
+if not fork():
+    signal.alarm(GUARD_S)
+    locks = [threading.Lock() for _ in range(2000)]
+    for one in locks:
+        one.acquire()
+        one.acquire(timeout=0.0001)
+    by_name.counter("visits").increment()
+    for one in locks:
+        one.release()
+    os._exit(0)
+assert os.wait()[1] == 0
+"""
+
+
+def test_a_process_that_python_did_not_fork_inherits_no_waiter_for_a_lock(node: Cluster) -> None:
+    """Python keeps such waiters in a hash table. The child waits for enough locks to use all of that."""
+    finish(start(node, FORKS_UNSEEN_AND_WAITS))
+
+
 @pytest.mark.long("scenarios")
 @pytest.mark.parametrize("method", ["fork", "spawn"])
 def test_workers_of_multiprocessing_share_a_global_client(node: Cluster, tmp_path: Path, method: str) -> None:

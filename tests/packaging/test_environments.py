@@ -45,6 +45,23 @@ with quorate.blocking.connect(tracing=0) as client:
     client.submit(counter.get).result()
 """
 UWSGI = "import pyuwsgi; pyuwsgi.run(['--socket', 'socket', '--need-app', '--wsgi-file', 'program.py'])"
+PREFORKED = """
+import os, signal, uwsgi, quorate.blocking
+
+client = quorate.blocking.connect(os.environ["QUORATE_URL"].replace("127.0.0.1", "localhost"))
+forks = client.counter("forks")
+forks.set(0)
+
+def application(environ, start_response):
+    pass
+
+def count_the_fork():
+    if forks.increment() == 3:
+        print("all workers have connected", flush=True)
+        os.kill(uwsgi.masterpid(), signal.SIGINT)
+
+uwsgi.post_fork_hook = count_the_fork
+"""
 
 
 @pytest.fixture(scope="module")
@@ -92,6 +109,11 @@ def test_the_client_works_under_coverage(run):
 def test_the_client_works_under_uwsgi_without_a_flag(run):
     """The server exits after the program, which has no application."""
     assert "the lock is connected" in run("pyuwsgi", "import uwsgi" + PROGRAM, "-c", UWSGI)
+
+
+def test_the_workers_of_uwsgi_use_a_client_that_has_looked_up_a_name_in_their_master(run):
+    printed = run("pyuwsgi", PREFORKED, "-c", UWSGI.replace("[", "['--master', '--processes', '3', "))
+    assert "all workers have connected" in printed and "DAMN" not in printed, printed
 
 
 def test_later_calls_stay_out_of_the_first_trace_when_threads_are_instrumented(run):
