@@ -14,6 +14,7 @@ import quorate.blocking
 from quorate import StateMachine, command, query
 from quorate.bench.verify.workloads.machine import Tally
 from quorate.ops.nodes.issuing import create_ca, create_node
+from quorate.shards.storage.database.roles import FORGET_MS
 from tests.helpers.databases import a_cluster
 from tests.helpers.devprocess import environment, free_port
 from tests.helpers.hanging_disks import hanging_while
@@ -78,7 +79,13 @@ def test_a_process_that_stops_hands_over_without_a_wait(server, tmp_path):
             client.counter("visits").add(1)
             assert cluster.end(0) == 0
             assert client.counter("visits").add(1) == 2
-            assert [one["name"] for one in client.status()["database"]["processes"]] == ["p1"]
+
+            def is_listed_alone():
+                listed = client.status()["database"]["processes"]  # As of p1's last report.
+                assert all(one["silent_s"] < FORGET_MS / 2000 for one in listed), "p0 is taken for dead"
+                return [one["name"] for one in listed] == ["p1"]
+
+            wait_until(is_listed_alone)
 
 
 @pytest.mark.long("scenarios")
