@@ -460,6 +460,3 @@ class Tasks(Rounds):
         lines = map(json.loads, self._ledger.read_text().splitlines())
         runs = Counter(line["id"] for line in lines if line["what"] == "began")
         self.findings.add(*(f"task {one} ran {runs[one]} times" for one in self._sent if runs[one] != 1))
-
-
-KINDS: Final = (Languages, Tasks, Holder, Machines, Draws, Python, Etcd)

@@ -15,7 +15,17 @@ from typing import Final
 from quorate import blocking
 from quorate.bench.harness.launcher import describe_version
 from tests.helpers.waiting import wait_until
-from tests.scenarios.soak.clients import KINDS, Rounds, Scene
+from tests.scenarios.soak.clients import (
+    Draws,
+    Etcd,
+    Holder,
+    Languages,
+    Machines,
+    Python,
+    Rounds,
+    Scene,
+    Tasks,
+)
 from tests.scenarios.soak.contents import contents, differences
 from tests.scenarios.soak.events import REPEATED, UPGRADE, Operator, cycles
 from tests.scenarios.soak.findings import Findings
@@ -23,6 +33,7 @@ from tests.scenarios.soak.hosts import NAMES, PATIENCE_S, PREVIOUS, SESSION_S, H
 from tests.scenarios.soak.lanes import Lanes
 from tests.scenarios.soak.levelling import JUDGED_FROM_S, Measurements
 
+KINDS: Final = (Languages, Tasks, Holder, Machines, Draws, Python, Etcd, Lanes)
 CALM_SHARE: Final = 1 / 240
 """The mean pause after an event, as a share of the run. So the upgrade ends within the first quarter."""
 PROGRESS: Final = 3
@@ -88,7 +99,7 @@ class Soak:
         programs = stack.enter_context(ExitStack())
         scene = Scene(hosts, self.findings, self._seed, programs, programs.enter_context(admin))
         stack.callback(scene.is_over.set)
-        self._clients.extend(kind(scene) for kind in (*KINDS, Lanes))
+        self._clients.extend(kind(scene) for kind in KINDS)
         self._began = time.monotonic()
         work = [*(one.run for one in self._clients), lambda: self._sample(scene)]
         threads = [threading.Thread(target=one, daemon=True) for one in work]
