@@ -29,7 +29,15 @@ from quorate.ops.transfer.lines import Line, encode_line
 from quorate.ops.transfer.readers import SESSION_TYPES
 from quorate.ops.transfer.sources import LiveSource, NeedsBackup
 from quorate.primitives import registry
-from quorate.primitives.errors import BadPosition, Code, Compacted, Deleted, PermissionDenied, QuorateError
+from quorate.primitives.errors import (
+    BadPosition,
+    Code,
+    Compacted,
+    Deleted,
+    PermissionDenied,
+    QuorateError,
+    TooLarge,
+)
 from quorate.primitives.handles.handle import run_concurrently
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.steps import step
@@ -66,28 +74,29 @@ class _CheckedSource(LiveSource):
             self._counters[ref.name] = NUMBER.unpack(answer.result)[0]
         return answer
 
-    async def check_counters(self) -> bool:
-        """Raises NeedsBackup if a counter has changed. Returns False if no transaction can read them all."""
+    async def check_counters(self) -> QuorateError | None:
+        """Raises NeedsBackup if a counter has changed. Returns the error if no transaction reads them all."""
         if len(self._counters) < 2:  # The moment is that at which a single counter was read.
-            return True
+            return None
         handles: list[Any] = [self.client.open("counter", name) for name in self._counters]
         try:
             numbers = await self.call(
                 partial(self.client.transact, *[step(one.get) for one in handles], across_groups=True)
             )
-        except QuorateError:
-            return False
+        except QuorateError as error:
+            return error
         if list(numbers) != list(self._counters.values()):
             raise NeedsBackup(_CHANGED)
-        return True
+        return None
 
-    def check_groups_of_counters(self) -> None:
-        """Raises NeedsBackup if a counter's group has had a write between the counter's two reads."""
+    def check_groups_of_counters(self, refusal: QuorateError) -> None:
+        """Raises NeedsBackup if a counter's group has had a write between the counter's two reads.
+        ``refusal`` is the result of :meth:`check_counters`."""
         if any(first < last for name in self._counters for first, last in self._spans[name][1].values()):
-            raise NeedsBackup(
-                f"one transaction cannot read {len(self._counters)} counters, and the cluster is in use",
-                "Export them by name, 64 at a time",
-            )
+            reason = f"the cluster is in use, and one transaction cannot read {len(self._counters)} counters"
+            if isinstance(refusal, TooLarge):
+                raise NeedsBackup(reason, "Export them by name, 64 at a time")
+            raise NeedsBackup(f"{reason} ({refusal})")
 
     async def check_histories(self) -> None:
         """Raises NeedsBackup if a partition has an event between its first and its last answer."""
@@ -158,11 +167,11 @@ async def export_moment(client: Client, selection: Selection, timeout_s: float) 
 
         try:
             export, digest = await _read(source, selection, write)
-            are_counters_checked = await source.check_counters()
+            refusal = await source.check_counters()
             if digest != (await _read(source, selection, lambda _: None))[1]:
                 raise NeedsBackup(_CHANGED)
-            if not are_counters_checked:
-                source.check_groups_of_counters()
+            if refusal is not None:
+                source.check_groups_of_counters(refusal)
             await source.check_histories()
         except NeedsBackup as reason:
             spool.truncate(0)

@@ -123,9 +123,12 @@ def test_more_counters_than_a_transaction_can_read_are_exported(
     if not may_back_up:
         forbid_backups(monkeypatch)
     client.close()
-    code, text, err = run("export")
-    while not may_back_up and "the cluster is in use" in err:  # Sessions end in the background.
-        code, text, err = run("export")
+
+    def export_at_rest():
+        done = run("export")
+        return (may_back_up or "the cluster is in use" not in done[2]) and done
+
+    code, text, err = wait_until(export_at_rest)  # Sessions end in the background.
     assert (code, sum(json.loads(line).get("value", 0) for line in text.splitlines())) == (0, 100), err
 
 
