@@ -42,6 +42,7 @@ from quorate.primitives.wire.records import U64
 from quorate.primitives.wire.together import make_full_name
 
 _KV_PUT: Final = 32
+_ID_BLOCK: Final = 1024
 RENUMBERED: Final = {"queue": 1, "etcd": REVISION_DIVISOR}
 """The types whose numbers an export lacks: a queue's positions and etcd's revisions. They continue at the
 revision that creates the primitive, divided by this number, as they do after a restore."""
@@ -65,7 +66,8 @@ class Entry(NamedTuple):
     """The exported lease of the entry, as (id, time to live in ms). Only entries of a key space (kv or etcd)
     can have one."""
     line: bytes = b""
-    """For a work queue's task, its sequence or its key. The tasks of one line are loaded in order."""
+    """In a work queue, a task's sequence or key, or the lane whose limits these are. The entries of one line
+    are loaded in order."""
 
 
 @dataclass
@@ -82,6 +84,8 @@ class Plan:
     entries: int = 0
     next_index: int = 0
     """For a log, the index of the next entry in the file, unless its line has another."""
+    task_ids: dict[int, int] = field(default_factory=dict)
+    """For a work queue, the ids of the tasks so far: a bit mask for each block of ``_ID_BLOCK`` ids."""
     level: int = LEVEL_MIN
     """The feature level that the commands need."""
     before: list[Write] = field(default_factory=list)
@@ -231,14 +235,23 @@ def _load_outcome(fields: Fields) -> Entry:
     return Entry([Write(work_queue.Op.LOAD_OUTCOME, [*args, len(result)] if result else args, result)])
 
 
+def _take_task_id(plan: Plan, fields: Fields) -> int:
+    id: int = fields.take("id", int)
+    block, bit = divmod(id, _ID_BLOCK)
+    mask = plan.task_ids.get(block, 0)
+    if mask >> bit & 1:
+        raise ValueError(f"an earlier task has the id {id}: give each task its own")
+    plan.task_ids[block] = mask | 1 << bit
+    return id
+
+
 def _load_work_queue(plan: Plan, fields: Fields) -> Entry:
     if fields.has("lane_limits"):
-        return Entry(
-            [Write(work_queue.Op.LIMIT_LANE, [fields.data("lane_limits"), *_take_limits(fields, -1)])]
-        )
+        lane = fields.data("lane_limits")
+        return Entry([Write(work_queue.Op.LIMIT_LANE, [lane, *_take_limits(fields, -1)])], line=lane or b"*")
     if fields.has("outcome"):
         return _load_outcome(fields)
-    args = [fields.take("id", int), fields.take("priority", int, 0), fields.take("attempts", int, 0)]
+    args = [_take_task_id(plan, fields), fields.take("priority", int, 0), fields.take("attempts", int, 0)]
     if fields.take("dead", bool, False):
         args += [None, 0, fields.data("error")]
     else:

@@ -260,6 +260,14 @@ def test_the_last_line_of_a_repeated_key_wins(run, url, tmp_path, name) -> None:
     assert exports[0] == exports[1]
 
 
+@pytest.mark.parametrize("lane", ["", "mails"])
+def test_the_last_line_of_a_lanes_limits_wins(run, url, tmp_path, lane) -> None:
+    lines = [SAMPLES["work_queue"][0], *({"lane_limits": lane, "running": count} for count in range(1, 301))]
+    output(run, "import", saved(tmp_path, sample("work_queue", of={"work_queue": lines})))
+    exported = map(json.loads, output(run, "export").splitlines())
+    assert [line["running"] for line in exported if "lane_limits" in line] == [300]
+
+
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 def test_files_from_windows_are_accepted(run, url, tmp_path, encoding) -> None:
     output(run, "import", saved(tmp_path, sample("list").replace("\n", "\r\n\r\n"), encoding))

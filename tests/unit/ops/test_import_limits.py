@@ -88,3 +88,11 @@ def test_a_task_keeps_its_line_in_the_spool() -> None:
     checked.read(BytesIO("\n".join(map(json.dumps, lines)).encode()), "file")
     (batch,) = checked.batches(checked.plans["jobs"])
     assert [entry.line for entry in batch] == [b"orders", b""]
+
+
+@pytest.mark.parametrize("repeated", [1, 1024, 2**40])
+def test_a_task_whose_id_repeats_is_refused_with_its_line(repeated: int) -> None:
+    header = [{"format": "quorate-export", "version": 1}, {"primitive": "jobs", "type": "work_queue"}]
+    tasks = [{"id": id, "value": 0} for id in (1, 1024, 1025, 2**40, repeated)]
+    with pytest.raises(Failure, match=f"line 7: an earlier task has the id {repeated}:"):
+        check(BytesIO("\n".join(map(json.dumps, [*header, *tasks, {"end": True}])).encode()))
