@@ -3,11 +3,16 @@ collector would keep for a long time.
 
 With ``GC_THRESHOLDS``, Python re-examines an object that has survived one collection only after millions of
 other allocations. Closed connections, ended watches and removed groups would pile up for hours.
+
+It also returns freed memory to the system. glibc keeps the holes in its heaps, so a node would stay as large
+as the peaks of all its threads together, such as those of snapshots, backups and compactions.
 """
 
 from __future__ import annotations
 
+import ctypes
 import gc
+import platform
 import sys
 from typing import Final
 
@@ -20,6 +25,7 @@ LARGE_BLOCKS: Final = 1_500_000
 LARGE_GROWTH_FACTOR: Final = 2.0
 """The growth factor that triggers a garbage collection once there are more than ``LARGE_BLOCKS`` blocks. It
 is higher because, at that size, a collection takes a large part of an election timeout."""
+_GLIBC: Final = ctypes.CDLL(None) if sys.platform == "linux" and platform.libc_ver()[0] == "glibc" else None
 
 
 def is_collection_due(blocks: int, baseline_blocks: int) -> bool:
@@ -29,7 +35,8 @@ def is_collection_due(blocks: int, baseline_blocks: int) -> bool:
 
 
 async def collect_garbage() -> None:
-    """Runs a full garbage collection whenever memory use has grown enough, until cancelled."""
+    """Runs a full garbage collection whenever memory use has grown enough, and returns freed memory to the
+    system, until cancelled."""
     baseline_blocks = sys.getallocatedblocks()
     while True:
         await trio.sleep(CHECK_INTERVAL_S)
@@ -38,3 +45,5 @@ async def collect_garbage() -> None:
             baseline_blocks = sys.getallocatedblocks()
         else:
             baseline_blocks = min(baseline_blocks, sys.getallocatedblocks())
+        if _GLIBC is not None:
+            _GLIBC.malloc_trim(ctypes.c_size_t(0))

@@ -1,10 +1,12 @@
-"""A server frees the reference cycles that have outlived a collection."""
+"""A server frees the reference cycles that have outlived a collection, and returns freed memory."""
 
 from __future__ import annotations
 
 import gc
+import platform
 import sys
 import weakref
+from pathlib import Path
 
 import pytest
 import trio
@@ -38,6 +40,19 @@ async def test_an_old_cycle_is_freed_once_memory_has_grown(autojump_clock) -> No
             await trio.sleep(CHECK_INTERVAL_S)
             assert found() is None
             nursery.cancel_scope.cancel()
+
+
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="it needs glibc")
+async def test_holes_in_the_heap_go_back_to_the_system(autojump_clock) -> None:
+    def resident_mib():
+        return int(Path("/proc/self/status").read_text().partition("RssAnon:")[2].split()[0]) / 1024
+
+    pieces = [b"x" * (64 * 1024 + number) for number in range(1024)]
+    peak = resident_mib()
+    pieces[:] = pieces[15::16]
+    with trio.move_on_after(1.5 * CHECK_INTERVAL_S):
+        await collect_garbage()
+    assert resident_mib() < peak - 40
 
 
 @pytest.mark.parametrize(
