@@ -6,7 +6,6 @@ import gc
 import platform
 import sys
 import weakref
-from pathlib import Path
 
 import pytest
 import trio
@@ -19,6 +18,7 @@ from quorate.shards.runtime.process.garbage import (
     is_collection_due,
 )
 from quorate.shards.runtime.process.tuning import tune_for_low_latency
+from quorate.shards.runtime.process.usage import resident_bytes
 
 
 class Cycle:
@@ -42,17 +42,14 @@ async def test_an_old_cycle_is_freed_once_memory_has_grown(autojump_clock) -> No
             nursery.cancel_scope.cancel()
 
 
-@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="it needs glibc")
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="only glibc has malloc_trim")
 async def test_holes_in_the_heap_go_back_to_the_system(autojump_clock) -> None:
-    def resident_mib():
-        return int(Path("/proc/self/status").read_text().partition("RssAnon:")[2].split()[0]) / 1024
-
     pieces = [b"x" * (64 * 1024 + number) for number in range(1024)]
-    peak = resident_mib()
+    peak = resident_bytes()
     pieces[:] = pieces[15::16]
     with trio.move_on_after(1.5 * CHECK_INTERVAL_S):
         await collect_garbage()
-    assert resident_mib() < peak - 40
+    assert resident_bytes() < peak - 40 * 2**20
 
 
 @pytest.mark.parametrize(
